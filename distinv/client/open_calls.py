@@ -78,9 +78,6 @@ class OpenCalls:
             self._compact_at = 2 * len(self.open) + COMPACT_AT
         return call.id
 
-    def get(self, call: int) -> OpenCall | None:
-        return self.open.get(call)
-
     def finish(
         self,
         call: int,
@@ -102,10 +99,6 @@ class OpenCalls:
     def abandon(self, call: int) -> OpenCall | None:
         """Remove a cancelled call without producing a completion."""
         return self.open.pop(call, None)
-
-    def all(self) -> list[OpenCall]:
-        """Return the pending calls, oldest first."""
-        return list(self.open.values())
 
     def expire(self, now: int) -> None:
         """Expire every call whose deadline has passed."""

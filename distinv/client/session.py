@@ -145,7 +145,7 @@ class ClientSession:
         `knows` must be true for the command. Raises Overloaded.
         """
         self._check_room()
-        return self._stream.outcome_of(session, number, deadline)
+        return self._stream.unclaimed.wait_for(session, number, deadline)
 
     def check_history(self) -> None:
         """Raise HistoryMismatch if the only servers that answer have a different history."""
@@ -163,7 +163,7 @@ class ClientSession:
         For a command or an admin request, return OutcomeUnknown if it may still take effect, and
         Unavailable otherwise.
         """
-        match self._calls.get(call):
+        match self._calls.open.get(call):
             case PendingCommand() as command:
                 return self._stream.detach(command)
             case PendingRead() as request:

@@ -86,28 +86,22 @@ class CommandStream:
     """
 
     def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
-        calls, random, timing, limits = (
-            context.calls,
-            context.random,
-            context.timing,
-            context.limits,
-        )
         self.session = 0
         """Id of the open session, or 0 if there is none."""
         self.held = 0
         """Number of commands that are waiting to be sent or decided."""
         self.retries = 0
         """Number of times that a command was resent."""
-        self._calls = calls
-        self._nonces = context.nonces or random
-        self._timing = timing
-        self._limits = limits
+        self._calls = context.calls
+        self._nonces = context.nonces or context.random
+        self._timing = timing = context.timing
+        self._limits = context.limits
         self._name = context.name
         self._unavailable = unavailable
         self._backoff = Backoff(
-            random, timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
+            context.random, timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
         )
-        self._unclaimed = UnclaimedOutcomes(calls, limits)
+        self.unclaimed = UnclaimedOutcomes(context.calls, context.limits)
         self._waiting: OrderedDict[int, PendingCommand] = OrderedDict()
         self._window: dict[int, PendingCommand] = {}
         self._lowest = 1
@@ -178,13 +172,7 @@ class CommandStream:
     def knows(self, session: int, number: int) -> bool:
         """Return whether this client knows a command's outcome, or is going to learn it."""
         undecided = session == self.session and number in self._window
-        return undecided or (session, number) in self._unclaimed.results
-
-    def outcome_of(self, session: int, number: int, deadline: int) -> int:
-        """Start a call that waits for the outcome of one of this client's commands. `knows` must be
-        true for the command.
-        """
-        return self._unclaimed.wait_for(session, number, deadline)
+        return undecided or (session, number) in self.unclaimed.results
 
     # --- Sending ------------------------------------------------------------------------------
 
@@ -203,8 +191,8 @@ class CommandStream:
         self.session, self._nonce, finished = progress
         self._lowest = self._next = self._cursor = finished + 1
         self.retries, self._open_attempts = old.retries, old._open_attempts
-        for (session, number), result in old._unclaimed.results.items():
-            self._unclaimed.keep(session, number, result)
+        for (session, number), result in old.unclaimed.results.items():
+            self.unclaimed.keep(session, number, result)
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
         """Return the request that opens a session, if commands are waiting and it is due."""
@@ -281,10 +269,10 @@ class CommandStream:
         self._note_progress(now)
         self._leave_window(command)
         session, number, result = message.session, message.number, message.result
-        if self._unclaimed.callers:
-            self._unclaimed.complete(session, number, result)
+        if self.unclaimed.callers:
+            self.unclaimed.complete(session, number, result)
         if not self._calls.finish(command.id, result, session, number):
-            self._unclaimed.keep(session, number, result)
+            self.unclaimed.keep(session, number, result)
         if self._draining:
             self._drain()
 
@@ -464,7 +452,7 @@ class CommandStream:
 
     def _leave_expired(self, command: PendingCommand) -> None:
         self._leave_window(command)
-        self._unclaimed.lose(self.session, command.number)
+        self.unclaimed.lose(self.session, command.number)
         if not command.body:
             return
         if command.unresolved_attempts:

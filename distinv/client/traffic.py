@@ -113,7 +113,7 @@ class Traffic:
 
     def end_all(self, now: int) -> None:
         """Fail all pending calls as if their deadlines had passed."""
-        for call in self._calls.all():
+        for call in [*self._calls.open.values()]:
             call.expire(now)
 
     def goodbye(self, now: int) -> list[tuple[Address, bytes]]:

@@ -714,10 +714,6 @@ class Leader:
     def transferring(self) -> bool:
         return self.transfer.target is not None
 
-    def transfer_to(self, target: NodeId | None) -> None:
-        """Stop accepting commands, let `target` catch up, and tell it to take over."""
-        self.transfer.begin(target)
-
     # --- introspection ------------------------------------------------------------------------
 
     def name_of(self, peer: NodeId) -> str:

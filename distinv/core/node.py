@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any
 
-from distinv.core import compaction, dissolution, joining, votes
+from distinv.core import dissolution, joining, votes
 from distinv.core.candidate import Candidate
 from distinv.core.events import (
     AdminResult,
@@ -339,6 +339,47 @@ def _on_applied(node: Node, event: EntryApplied) -> None:
         node.role.maybe_serve()
 
 
+def _on_store_durable(node: Node, event: StoreDurable) -> None:
+    """Drop the entries that are durable in the store, except recent ones kept for peers."""
+    if node.compact(event.index, event.keep_recent):
+        node.refresh_voters()
+
+
+def _on_installed(node: Node, event: Installed) -> None:
+    """Continue the log after a snapshot that has replaced the store."""
+    base = event.base
+    position = base.position
+    if position.index <= node.commit:
+        raise InvariantBroken(
+            f"snapshot index {position.index} is not above the commit index {node.commit}"
+        )
+    node.record(base)
+    node.snapshot_write_id = node.durability.next_write_id
+    if event.has_client_data:
+        node.mark_used()
+    if node.log.holds(position):
+        node.log.compact(base)
+    else:
+        node.durability.truncated(position.index)
+        node.log.install(base)
+    node.refresh_voters()
+    if position.ballot > node.promised:
+        # The snapshot, and therefore this log, ends in a later ballot than the ballot of the leader
+        # that told this server to fetch it.
+        node.raise_promise(position.ballot)
+        node.become_follower(None, node.leader_ballot)
+    node.durability.installed(position.index)
+    node.commit = node.applied = position.index
+    node.commit_emitted = position.index
+    node.log_message(f"continuing from a snapshot at entry {position.index}")
+    if isinstance(node.role, Candidate):
+        # The candidate's pull requests and the log position in its promise are now obsolete.
+        node.become_follower(None, node.leader_ballot)
+    node.on_voters_changed()
+    if node.bootstrap is not None:
+        joining.finish_bootstrap(node, base.voters.cluster_id)
+
+
 def _on_withdraw(node: Node, event: Withdraw) -> None:
     node.withdrawn = event.withdrawn
     if isinstance(node.role, Leader):
@@ -416,7 +457,7 @@ def _on_transfer(node: Node, event: TransferLeadership) -> None:
         if event.request_id:
             node.role.changes.transfer(event.request_id, event.target)
         else:
-            node.role.transfer_to(event.target)
+            node.role.transfer.begin(event.target)
     elif event.request_id:
         node.emit(AdminResult(event.request_id, False, "not_leader"))
 
@@ -575,8 +616,8 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     ClusterGone: dissolution.on_dissolved,
     Persisted: _on_persisted,
     EntryApplied: _on_applied,
-    StoreDurable: compaction.on_store_durable,
-    Installed: compaction.on_installed,
+    StoreDurable: _on_store_durable,
+    Installed: _on_installed,
     Withdraw: _on_withdraw,
     Submit: _on_submit,
     Tick: _on_tick,

@@ -185,7 +185,7 @@ class Reconfiguration:
             node.emit(AdminResult(request_id, True, ""))
             return
         in_progress = leader.transfer.target
-        leader.transfer_to(target)
+        leader.transfer.begin(target)
         if in_progress is not None and target not in (None, in_progress):
             node.emit(AdminResult(request_id, False, "not_yet"))
         elif not leader.transferring:
@@ -284,7 +284,7 @@ class Reconfiguration:
         if node.log.dissolved is not None:
             return  # A dissolved cluster has nothing left to vote on.
         if node.self_id not in self._voting():
-            leader.transfer_to(None)  # The previous leader removed this server.
+            leader.transfer.begin(None)  # The previous leader removed this server.
             return
         members = self._members()
         best = self._best(members)
@@ -314,7 +314,7 @@ class Reconfiguration:
                     # two would then transfer leadership back and forth forever.
                     self._next_check_at = leader.leavers_known_at
                     return
-                leader.transfer_to(successor)
+                leader.transfer.begin(successor)
                 return
             best = with_leader if helps else best
         fewer = len(best) < len(self._voting())

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Container, Sequence
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 from attrs import frozen
 
@@ -18,15 +18,15 @@ from distinv.core.bootstrap import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
 from distinv.core.events import Effect, Event, InvariantBroken, LogMessage, ServerState
-from distinv.core.limit_options import LimitOptions
 from distinv.core.log import Log
 from distinv.core.protocols import Holdout
 from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
 from distinv.transport.api import Address
-from distinv.wire.messages import LogStatus, ServerInfo
-from distinv.wire.versions import PROTOCOL_VERSIONS
+from distinv.wire.messages import Beacon, LogStatus, ServerInfo
+from distinv.wire.shared_limits import Limit, encode_limits
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 _DEAD_DISK = 10
 """A disk is considered dead after this multiple of `disk_stall_us`. An SD card or a rebuilding RAID
@@ -51,6 +51,29 @@ class Startup:
     """Whether the store may hold client commands or sessions."""
     speaks: tuple[int, int] = PROTOCOL_VERSIONS
     boot: int = 0
+
+
+class LimitOptions(NamedTuple):
+    """A server's own limits, combined with those that its store records.
+
+    `server/log/cluster_settings.py` has the rules.
+    """
+
+    wanted: Limits
+    """The recorded limits with the `pending` changes."""
+    pending: tuple[Limit, ...] | None = None
+    """The options that would change a recorded limit, or None if no limits are recorded yet."""
+
+    def excludes(self, beacon: Beacon) -> bool:
+        """Return whether this server and the beacon's sender must ignore each other.
+
+        Differences are harmless once the log has limits, unless a server would impose its own.
+        """
+        is_recorded = self.pending is not None or beacon.pending_limits is not None
+        if is_recorded and beacon.newest_protocol >= Since.LIMIT_CHANGES:
+            return False
+        is_reported = beacon.newest_protocol >= Since.LIMITS_REPORTED
+        return is_reported and beacon.limits != encode_limits(self.wanted)
 
 
 class Sequencer(ABC):

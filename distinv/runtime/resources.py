@@ -211,11 +211,8 @@ async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReas
         await anyio.to_thread.run_sync(set_aside, plan.data_dir, reason)
     elif hasattr(resources.storage, "set_aside"):
         resources.storage.set_aside()
-    before = (
-        resources.remembered
-        if resources.engine is None
-        else resources.engine.peers.dissolving.remembered
-    )
+    engine = resources.engine
+    before = resources.remembered if engine is None else engine.peers.dissolving.remembered
     opened = await open_resources(plan)
     if opened.recovered.node is not None:
         opened.close()

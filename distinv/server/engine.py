@@ -38,10 +38,9 @@ from distinv.server.effects import Effects
 from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
-from distinv.server.log.ticks import Ticks
 from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
-from distinv.server.store.machine import Machine, StoreDigest
+from distinv.server.store.machine import Machine
 from distinv.server.store.maintenance import Maintenance
 from distinv.server.store.repair import Repair
 from distinv.storage.api import Recovered
@@ -106,7 +105,7 @@ class Engine:
         self.client_handler = client_handler = backend.client_handler(context)
         self._watchers = Watchers(timing, context.limits)
         self.maintenance = Maintenance(context, self.servers)
-        self._ticks = Ticks(node, timing)
+        self._ticked_due_us = self._tick_retry_at = 0
         self.leaving = Leaving(node, timing)
         self.peers = backend.peers(context, client_handler, start.remembered, now)
         self._announcer = self.peers.announcer
@@ -245,18 +244,28 @@ class Engine:
             first = due
         if leaving.next_check_at is not None and leaving.next_check_at < first:
             first = leaving.next_check_at
-        if (
-            self.node.serving
-            and (due_us := self.machine.due_us) is not None
-            and (due := self._ticks.deadline(due_us)) is not None
-            and due < first
-        ):
+        if self.node.serving and (due := self._tick_at()) is not None and due < first:
             first = due
         if watchers.waiting and (due := watchers.deadline()) is not None and due < first:
             first = due
         if self.applier.waiting and self.applier.defer_until < first:
             first = self.applier.defer_until
         return first
+
+    def _tick_at(self) -> int | None:
+        """Return when a serving leader should append an empty entry, to advance log time.
+
+        Expiry happens when an entry is applied, based on that entry's timestamp. With ticks, an
+        idle cluster's reservations expire on time, at the same log position on every server.
+        """
+        node, due_us = self.node, self.context.machine.due_us
+        if due_us is None:
+            return None
+        if node.log.last_time_us >= due_us and node.applied < node.log.last_index:
+            return None  # An entry with a late enough timestamp is already waiting to be applied.
+        at = min(due_us - node.clocks.own_offset_us, node.log_time.when(due_us))
+        # A tick has no effect if the leader distrusts its clock or cannot append entries.
+        return max(self._tick_retry_at, at) if due_us == self._ticked_due_us else at
 
     def on_deadline(self, now: int) -> None:
         if self.node.is_due(now):
@@ -270,9 +279,10 @@ class Engine:
         self.maintenance.on_deadline(now)
         if self.control.switches.asking:
             self.control.switches.decide(now)
-        tick = self._ticks.on_deadline(self.machine.due_us, now)
-        if tick is not None:
-            self._step(tick, now)
+        if self.node.serving and (due := self._tick_at()) is not None and due <= now:
+            self._ticked_due_us = self.machine.due_us or 0
+            self._tick_retry_at = now + self.context.timing.retry_us
+            self._step(events.Tick(self._ticked_due_us), now)
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
             # A stalled server cannot see new changes. It sends no reply, so that watchers try
@@ -431,13 +441,6 @@ class Engine:
         if node.log.dissolved is None and self.peers.dissolving.reported is None:
             return None
         return self.peers.dissolving.verdict(self.machine, now) if node.has_store else None
-
-    def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
-        """Return the status that `distinv status` shows.
-
-        If `digest` is given, the status reports the seq at which the digest was computed.
-        """
-        return self.control.status(number, digest)
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
         """Return all known servers of the cluster, including this server."""

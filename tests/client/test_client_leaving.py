@@ -60,7 +60,7 @@ def test_every_kind_of_call_can_be_cancelled() -> None:
     ):
         world.client.detach(call)
         world.client.detach(call)
-    assert not world.client.has_calls
+    assert not world.client._calls.open
     world.run_for(2 * SECOND)
     assert world.completions == {}
 

@@ -3,7 +3,7 @@
 import pytest
 
 from distinv.config import Limits
-from distinv.core.limit_options import LimitOptions
+from distinv.core.sequencer import LimitOptions
 from distinv.entry import NO_BALLOT
 from distinv.wire.messages import Beacon
 

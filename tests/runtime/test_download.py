@@ -222,8 +222,8 @@ async def test_senders_without_room_are_named_and_skipped(
             await download_backup(client, tmp_path / "backup")
         await client.put_item("CUP")
         async with kit.server(3) as new:
-            await eventually(lambda: "no room" in new._engine.status().snapshot_problem)
-            assert "no room" in leader_of(servers)._engine.status().snapshot_problem
+            await eventually(lambda: "no room" in new._engine.control.status().snapshot_problem)
+            assert "no room" in leader_of(servers)._engine.control.status().snapshot_problem
             assert {each.levelname for each in caplog.records if "no room" in each.message} == {
                 "WARNING",
                 "ERROR",
@@ -231,4 +231,4 @@ async def test_senders_without_room_are_named_and_skipped(
             monkeypatch.setattr(shutil, "disk_usage", DISK_USAGE)
             fill_disks(monkeypatch, leader)
             await eventually(lambda: new._engine.machine.seq == 11)
-            assert new._engine.status().snapshot_problem == ""
+            assert new._engine.control.status().snapshot_problem == ""

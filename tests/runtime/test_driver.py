@@ -74,7 +74,7 @@ class StubEngine:
     def __init__(self) -> None:
         self.node = StubNode()
         self.machine = StubMachine()
-        self.applier = self.context = self
+        self.applier = self.context = self.control = self
         self.multicaster = SimpleNamespace(uses_group=False)
         self.leaving = SimpleNamespace(done=False)
         self.peers = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))

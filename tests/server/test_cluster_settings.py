@@ -12,7 +12,7 @@ from virtual_cluster import log_of, new_network, start
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits
-from distinv.core.limit_options import LimitOptions
+from distinv.core.sequencer import LimitOptions
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection

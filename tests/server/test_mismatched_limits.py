@@ -7,7 +7,7 @@ from attrs import evolve
 from virtual_cluster import log_of, new_network, start
 
 from distinv.config import Limits
-from distinv.core.limit_options import LimitOptions
+from distinv.core.sequencer import LimitOptions
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 

@@ -162,7 +162,7 @@ class VirtualCluster(VirtualNetwork):
 
 
 def status(server: Server) -> StatusReply:
-    return server.engine.status()
+    return server.engine.control.status()
 
 
 def shown(server: Server) -> dict[str, tuple[str, bool]]:

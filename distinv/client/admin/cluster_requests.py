@@ -1,4 +1,4 @@
-"""Requests about the cluster itself: closing a session, and polling every server."""
+"""Requests about the cluster itself: closing a session, polling every server, and backups."""
 
 from __future__ import annotations
 

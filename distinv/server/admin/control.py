@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 import msgspec
 
+from distinv.core.leader import Leader
 from distinv.entry import NodeId
-from distinv.errors import StorageError
+from distinv.errors import StorageError, StoreDamaged
 from distinv.server.admin.cluster_keys import ClusterKeys
 from distinv.server.admin.commit_checks import CommitChecks
 from distinv.server.admin.requests import AdminRequests
@@ -29,6 +31,7 @@ from distinv.wire.messages import (
     StatusReply,
     StatusRequest,
 )
+from distinv.wire.shared_limits import encode_limits
 
 CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
 
@@ -64,12 +67,45 @@ class Control:
         """Disk space of this server. The driver updates this value."""
         self.maintenance = maintenance
 
-    def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
-        machine = self._context.machine
-        status = self._announcer.status(machine, number, digest)
-        protocol, plugins = machine.cluster_settings.protocol, self.plugins
-        return msgspec.structs.replace(
-            status,
+    def status(self, number: int = 0, digest: StoreDigest | None = None) -> StatusReply:
+        """Return the status that `distinv status` shows.
+
+        If `digest` is given, the status reports the seq at which the digest was computed.
+        """
+        node, announcer, plugins = self._node, self._announcer, self.plugins
+        machine, settings = self._context.machine, self._context.settings
+        protocol = machine.cluster_settings.protocol
+        state_digest = ""
+        with suppress(StoreDamaged):
+            state_digest = machine.state_digest() if node.has_store else ""
+        return StatusReply(
+            number,
+            node.self_id,
+            settings.server_name,
+            settings.cluster_name,
+            self._context.endpoint.cluster_id,
+            announcer.server_list.role(),
+            node.leader or 0,
+            node.leader_ballot,
+            node.log.last_index,
+            node.commit,
+            machine.position.index,
+            machine.seq if digest is None else digest.seq,
+            state_digest,
+            "" if digest is None else digest.value,
+            plugins.election,
+            announcer.server_list.servers(),
+            machine.session_count,
+            announcer.server_list.leaderless.lasts_us(node.now),
+            node.now + node.clocks.own.raw_us,
+            node.role.time_us if isinstance(node.role, Leader) else 0,
+            encode_limits(node.limit_options.wanted),
+            settings.put_back_us,
+            announcer.key_users.report(node.now, machine.revoked),
+            node.log_status(),
+            forks=announcer.histories.forks(),
+            elections=tuple(settings.elections),
+            multicasts=tuple(settings.multicasts),
             disk=self.disk,
             limit_use=machine.limit_use(),
             snapshot_problem=self.maintenance.snapshot_problem(),
@@ -77,7 +113,6 @@ class Control:
             repairs=self.maintenance.repairs,
             protocol=protocol,
             holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
-            election=plugins.election,
             multicast=plugins.multicast,
             multicast_failed=plugins.multicaster.failed,
             chosen_election=plugins.chosen.election.name,

@@ -1,1 +1,1 @@
-"""Distribution of the log, and the settings and time that it records."""
+"""Distribution of the log, and the settings that it records."""

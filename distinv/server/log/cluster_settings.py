@@ -21,8 +21,7 @@ from collections.abc import Callable
 from distinv._util.hosts import format_address
 from distinv._util.throttle import Throttle
 from distinv.core.events import NotAppended
-from distinv.core.limit_options import LimitOptions
-from distinv.core.sequencer import Sequencer
+from distinv.core.sequencer import LimitOptions, Sequencer
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.server.context import Context
 from distinv.server.store.machine import Machine

@@ -1,27 +1,21 @@
 """The announcer, which advertises this server and processes the beacons of other servers.
 
-Beacons go to all listeners, the server list goes to connected clients, and the status is sent on
-request.
+Beacons go to all listeners, and the server list goes to connected clients.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
-from distinv.core.leader import Leader
-from distinv.errors import StoreDamaged
 from distinv.server.admin.key_users import KeyUsers
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.clients.histories import Histories
 from distinv.server.context import Context
 from distinv.server.peers.dissolving import Dissolving
 from distinv.server.peers.server_list import ServerList
-from distinv.server.store.machine import Machine, StoreDigest
 from distinv.transport.api import Address
-from distinv.wire import messages
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming, Notice
 from distinv.wire.messages import Beacon
@@ -29,7 +23,7 @@ from distinv.wire.shared_limits import encode_limits
 
 
 class Announcer:
-    """Sends this server's beacons, server list and status."""
+    """Sends this server's beacons and server list."""
 
     def __init__(
         self,
@@ -54,7 +48,7 @@ class Announcer:
         self.server_list = ServerList(context, client_handler, now)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
-        self._key_users = KeyUsers(client_handler, context.endpoint, self.server_list.name_of)
+        self.key_users = KeyUsers(client_handler, context.endpoint, self.server_list.name_of)
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         """Rate limit for duplicate cluster name errors, by the other cluster's id."""
         self._warnings = Throttle(timing.alarm_us, limits.notices_max)
@@ -84,7 +78,7 @@ class Announcer:
         # can reach.
         for target in (*self._targets(), *self._node.announced_addresses()):
             self._endpoint.send_to(target, body, now)
-        self._key_users.update(now)
+        self.key_users.update(now)
         self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
 
@@ -191,51 +185,3 @@ class Announcer:
         # Another cluster on the same network is harmless unless it has the same name.
         level = "debug" if notice.kind == "foreign_cluster" else "warning"
         self._log(f"{format_address(notice.address)}: {notice.detail or notice.kind}", level)
-
-    @property
-    def remembered(self) -> tuple[int, int]:
-        """The number of servers and the number of other clusters that the announcer remembers."""
-        return self.server_list.remembered, len(self._alarms)
-
-    # --- the status ---------------------------------------------------------------------------
-
-    def status(
-        self, machine: Machine, number: int, digest: StoreDigest | None
-    ) -> messages.StatusReply:
-        """Return the status that `distinv status` shows.
-
-        If `digest` is given, the status reports the seq at which the digest was computed.
-        """
-        node, settings = self._node, self._settings
-        state_digest = ""
-        with suppress(StoreDamaged):
-            state_digest = machine.state_digest() if node.has_store else ""
-        return messages.StatusReply(
-            number,
-            node.self_id,
-            settings.server_name,
-            settings.cluster_name,
-            self._endpoint.cluster_id,
-            self.server_list.role(),
-            node.leader or 0,
-            node.leader_ballot,
-            node.log.last_index,
-            node.commit,
-            machine.position.index,
-            machine.seq if digest is None else digest.seq,
-            state_digest,
-            "" if digest is None else digest.value,
-            settings.election_label,
-            self.server_list.servers(),
-            machine.session_count,
-            self.server_list.leaderless.lasts_us(node.now),
-            node.now + node.clocks.own.raw_us,
-            node.role.time_us if isinstance(node.role, Leader) else 0,
-            encode_limits(node.limit_options.wanted),
-            settings.put_back_us,
-            self._key_users.report(node.now, machine.revoked),
-            node.log_status(),
-            forks=self.histories.forks(),
-            elections=tuple(settings.elections),
-            multicasts=tuple(settings.multicasts),
-        )

@@ -94,18 +94,6 @@ class ServerList:
         if self._sent_to_peers.pop(peer, None) is not None:
             self.is_changed = True
 
-    @property
-    def remembered(self) -> int:
-        """The number of servers whose beacons are remembered."""
-        return len(self._beacons)
-
-    @property
-    def leader_list_size(self) -> int:
-        """Total number of items held in `_leader_list` and `_sent_to_peers`."""
-        return (len(self._leader_list.servers) if self._leader_list is not None else 0) + len(
-            self._sent_to_peers
-        )
-
     # --- distribution -------------------------------------------------------------------------
 
     def changed(self) -> None:

@@ -60,6 +60,8 @@ def endpoint_bounds(limits: Limits) -> dict[str, int]:
 
 def engine_sizes(engine: Engine) -> dict[str, int]:
     """Return the table sizes of a server. Call this between turns."""
+    server_list = engine._announcer.server_list
+    from_leader = server_list._leader_list.servers if server_list._leader_list else ()
     node, client_handler = engine.consensus, engine.client_handler
     sizes = {
         "clients": len(client_handler.clients),
@@ -71,9 +73,9 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "behind": len(client_handler.reads.behind),
         "watchers": len(engine._watchers.waiting),
         "jobs": engine.client_handler.jobs._count,
-        "seen servers": engine._announcer.remembered[0],
-        "told servers": engine._announcer.server_list.leader_list_size,
-        "alarmed": engine._announcer.remembered[1],
+        "seen servers": len(server_list._beacons),
+        "told servers": len(from_leader) + len(server_list._sent_to_peers),
+        "alarmed": len(engine._announcer._alarms),
         "duplicates asked": engine.peers.duplicates.remembered[0],
         "duplicates placed": engine.peers.duplicates.remembered[1],
         "last heard": len(node.voters_heard),

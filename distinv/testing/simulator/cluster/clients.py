@@ -235,7 +235,7 @@ class SimClient(Process):
         self._calls[number] = CommandCall(
             self.who, self.issued, history.observed, protocol, agreed, acquainted
         )
-        command = self.session._calls.get(number)
+        command = self.session._calls.open.get(number)
         assert isinstance(command, PendingCommand)
         self._commands[number] = command
         if not timeout_us and self._random.random() < world.plan.cancel:
