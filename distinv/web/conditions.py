@@ -6,22 +6,18 @@ Only this module knows the format of the ETag of an item, a level or a reservati
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TypeVar
 from zlib import crc32
 
 import msgspec
 from attrs import frozen
 from starlette.responses import Response
 
-from distinv.client.client import InventoryClient
-from distinv.errors import IdempotencyKeyReused, NotFound, PermissionDenied, StaleVersion
-from distinv.inventory.protocol.commands import check_key
+from distinv.errors import StaleVersion
 from distinv.model import Item, Level, Location, Reservation
 from distinv.web.problems import RequestError
 
-T = TypeVar("T")
 Resource = Item | Level | Location | Reservation
 Tags = tuple[str, ...]
 
@@ -194,51 +190,7 @@ def answer_query(conditions: Conditions, response: Response) -> Response:
     return Response(status_code=304, headers=kept)
 
 
-async def send_if_met(
-    conditions: Conditions,
-    client: InventoryClient,
-    key: str | None,
-    read: Callable[[], Awaitable[Resource | None]],
-    send: Callable[[int | None], Awaitable[T]],
-    *,
-    has_if_version: bool = True,
-) -> T:
-    """Call `send` if the request's conditions hold, or else raise StaleVersion.
-
-    `send` receives the version given in the request, not the current version. A retry therefore
-    sends an identical command and gets the original result.
-    """
-    versions = conditions.versions()
-    if not conditions or (has_if_version and conditions.need_only_a_version()):
-        return await send(versions[0])
-    current = None
-    try:
-        current = await read()
-    except NotFound:
-        pass
-    except PermissionDenied:
-        if not has_if_version or conditions.if_none_match or len(versions) != 1 or not versions[0]:
-            raise
-        # Without the right to read, only the version can be compared.
-        return await send(versions[0])
-    # The conditions may be false only because an earlier attempt of this request was applied.
-    if not (conditions.hold_for(current) or (await _was_applied(client, key) and versions)):
-        raise _stale(current)
-    versions.sort(key=lambda each: current is None or each != current.version)
-    for version in versions[:-1]:
-        with suppress(IdempotencyKeyReused):
-            return await send(version)
-    return await send(versions[-1])
-
-
-async def _was_applied(client: InventoryClient, key: str | None) -> bool:
-    if key is None:
-        return False
-    check_key(key)  # Resolving a key that belongs to a session could close that session.
-    return await client.resolve(key) is not None
-
-
-def _stale(current: Resource | None) -> StaleVersion:
+def not_met(current: Resource | None) -> StaleVersion:
     if current is None:
         return StaleVersion("The condition is not met: the resource does not exist.", current=0)
     tag = etag_of(current)

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from functools import cache
-from typing import Any, Literal, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from distinv import __version__
+from distinv import __version__, errors, model
+from distinv.api.json_values import details_of
 from distinv.client.client import InventoryClient
 from distinv.model import Change, Item, Level, Progress, Reservation
 from distinv.web.docstrings import description_of
 from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
-from distinv.web.problem_schema import problem_schema
+from distinv.web.problems import RequestCode
 from distinv.web.schemas import Schemas, reference
 from distinv.web.watching import EVENT_STREAM
 
@@ -55,13 +56,18 @@ RESPONSE_HEADERS = {
     "WWW-Authenticate": "With status 401, the required type of credential.",
     WARNING_HEADER: "Warns that a closed location was reopened because `sellable` was omitted.",
 }
+_ERRORS = [
+    each
+    for each in vars(errors).values()
+    if isinstance(each, type) and issubclass(each, errors.DistinvError)
+]
 _BINARY = {"type": "string", "format": "binary"}
 
 
 @cache
 def document() -> dict[str, Any]:
     schemas = Schemas()
-    schemas.named("Problem", problem_schema(schemas))
+    schemas.named("Problem", _problem_schema(schemas))
     paths: dict[str, dict[str, Any]] = {}
     for each in OPERATIONS:
         paths.setdefault(each.path, {})[each.method.lower()] = _operation(each, schemas)
@@ -182,3 +188,38 @@ def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]
         enum = next((each for each in schema.get("anyOf", ()) if "enum" in each), None)
         parameters.append(parameter | {"schema": enum or schema})
     return parameters
+
+
+def _problem_schema(schemas: Schemas) -> dict[str, Any]:
+    """Return one schema for all errors, in which the details of each error are optional.
+
+    A union with a member for each code would be more exact, but few generators support one well.
+    """
+
+    def described(kind: Any, description: str) -> dict[str, Any]:
+        return schemas.of(kind) | {"description": description}
+
+    codes = sorted({each.code for each in _ERRORS} | {*get_args(RequestCode)})
+    always = {
+        "type": schemas.of(str),
+        "title": schemas.of(str),
+        "status": schemas.of(int),
+        "code": schemas.enum("ErrorCode", codes),
+        "detail": described(str, "Human-readable message, which may change between releases."),
+        "retryable": described(bool, "Whether the same request may succeed later."),
+    }
+    details = {
+        "seq": described(int, "Seq of the command, if it was rejected by the inventory."),
+        "skus": described(list[str], "With `unknown_item`, the SKUs that do not exist."),
+        "outcome": described(str, "With `outcome_unknown`, the path that reports the outcome."),
+    }
+    for name in dict.fromkeys([name for each in _ERRORS for name in details_of(each)]):
+        having = [each for each in _ERRORS if name in details_of(each)]
+        kind = get_type_hints(having[0].__init__, localns=vars(model))[name]
+        details[name] = described(kind, f"With {', '.join([f'`{e.code}`' for e in having])}.")
+    return {
+        "type": "object",
+        "description": "RFC 9457 problem details. `code` is stable; later releases may add codes.",
+        "properties": always | details,
+        "required": [*always],
+    }

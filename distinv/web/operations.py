@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import Any, Literal, TypeVar, get_args, get_type_hints
@@ -16,9 +17,7 @@ from typing import Any, Literal, TypeVar, get_args, get_type_hints
 import msgspec
 from attrs import Factory, define, frozen
 
-from distinv._util.times import (
-    parse_time,
-)
+from distinv._util.times import parse_time
 from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
@@ -27,9 +26,17 @@ from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
 from distinv.api.query_builders import ReadOptions
 from distinv.client.client import InventoryClient
-from distinv.errors import DistinvError, InvalidRequest, StaleVersion
+from distinv.errors import (
+    DistinvError,
+    IdempotencyKeyReused,
+    InvalidRequest,
+    NotFound,
+    PermissionDenied,
+    StaleVersion,
+)
+from distinv.inventory.protocol.commands import check_key
 from distinv.model import Item, Level, Location, Receipt, Reservation
-from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
+from distinv.web.conditions import ANY, Conditions, Resource, not_met
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
 from distinv.web.requests import (
@@ -112,10 +119,43 @@ class Call:
         *,
         has_if_version: bool = True,
     ) -> V:
-        client, key = self.client, self.idempotency_key
-        return await send_if_met(
-            self.conditions, client, key, read, send, has_if_version=has_if_version
-        )
+        """Call `send` if the request's conditions hold, or else raise StaleVersion.
+
+        `send` receives the version given in the request, not the current version. A retry therefore
+        sends an identical command and gets the original result.
+        """
+        conditions, versions = self.conditions, self.conditions.versions()
+        if not conditions or (has_if_version and conditions.need_only_a_version()):
+            return await send(versions[0])
+        current = None
+        try:
+            current = await read()
+        except NotFound:
+            pass
+        except PermissionDenied:
+            if (
+                not has_if_version
+                or conditions.if_none_match
+                or len(versions) != 1
+                or not versions[0]
+            ):
+                raise
+            # Without the right to read, only the version can be compared.
+            return await send(versions[0])
+        # The conditions may be false only because an earlier attempt of this request was applied.
+        if not (conditions.hold_for(current) or (await self._was_applied() and versions)):
+            raise not_met(current)
+        versions.sort(key=lambda each: current is None or each != current.version)
+        for version in versions[:-1]:
+            with suppress(IdempotencyKeyReused):
+                return await send(version)
+        return await send(versions[-1])
+
+    async def _was_applied(self) -> bool:
+        if (key := self.idempotency_key) is None:
+            return False
+        check_key(key)  # Resolving a key that belongs to a session could close that session.
+        return await self.client.resolve(key) is not None
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
         """Send a command, and warn if it implicitly makes a location sellable again."""
@@ -155,19 +195,21 @@ def operation(
 ) -> Callable[[T], T]:
     def add(run: T) -> T:
         hints = get_type_hints(run)
-        OPERATIONS.append(
-            Operation(
-                *(method, path, run.__name__, run),
-                hints.get("query"),
-                hints.get("body"),
-                hints["return"],
-                status,
-                compares,
-                media,
-                "file" in hints,
-                _parts_of(path),
-            )
+        declared = Operation(
+            method=method,
+            path=path,
+            name=run.__name__,
+            run=run,
+            query=hints.get("query"),
+            body=hints.get("body"),
+            gives=hints["return"],
+            status=status,
+            compares=compares,
+            media=media,
+            takes_file="file" in hints,
+            parts=_parts_of(path),
         )
+        OPERATIONS.append(declared)
         return run
 
     return add

@@ -292,13 +292,3 @@ class WatchQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """Kinds of change to send. The default is all kinds."""
     after: str | None = None
     """Token or seq to start after. A reconnecting browser sends Last-Event-ID instead."""
-
-
-# --- files ----------------------------------------------------------------------------------------
-
-
-class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    format: Literal["csv", "jsonl", "xlsx"] = "csv"
-    for_excel: bool = False
-    separator: str | None = None
-    at: str | None = None

@@ -23,7 +23,7 @@ from distinv.cli.files.questions import as_options
 from distinv.cli.main import main, make_parser
 from distinv.files.text_options import column_mapping
 from distinv.web import make_app
-from distinv.web.import_options import ImportOptions, as_query
+from distinv.web.files import ImportOptions, as_query
 
 
 @frozen

@@ -7,8 +7,7 @@ from starlette.responses import Response
 from distinv.errors import DistinvError, StaleVersion
 from distinv.inventory.protocol.gtins import gtin_of
 from distinv.web.page.draft import CODE_CHARS_MAX
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import Visit
+from distinv.web.page.visit import PageRoute, Visit
 
 ROWS = 20
 _ATTEMPTS = 3
@@ -23,8 +22,7 @@ def routes() -> list[PageRoute]:
 
 async def _show(visit: Visit) -> Response:
     copy, code = visit.stock.copy, visit.query.get("code", "").strip()
-    if visit.is_unchanged():
-        return visit.not_modified()
+    visit.stop_if_unchanged()
     text = visit.query.get("q", "").strip()[:CODE_CHARS_MAX]
     total, items = copy.find(text, "all", 0, ROWS)
     return visit.render(

@@ -1,37 +1,71 @@
-"""The forms on an item's page that receive goods and correct the stock."""
+"""A command as the page shows it: its movements, and whether the page has undone it."""
 
 from __future__ import annotations
 
-from starlette.responses import Response
+from collections import Counter
+from collections.abc import Sequence
 
-from distinv.errors import DistinvError
-from distinv.model import MAIN
-from distinv.web.page.items import item_page
-from distinv.web.page.language import FormError
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import Visit
+from attrs import frozen
+
+from distinv.api.corrections import SALES
+from distinv.client.client import InventoryClient
+from distinv.model import LedgerEntry, Receipt
+
+_PAGE_ROWS = 250
+_TIMEOUT_S = 2.0
 
 
-def routes() -> list[PageRoute]:
-    return [PageRoute("POST", "/ui/article", _book, "stock")]
+@frozen
+class Booking:
+    seq: int
+    entries: list[LedgerEntry] | None = None
+    """The command's movements, or None if they cannot be read."""
+    is_undone: bool = False
+    counted_since: Sequence[str] = ()
+    """SKUs whose stock the undo left unchanged, because a later count had corrected it."""
+
+    @property
+    def skus(self) -> list[str]:
+        return list(dict.fromkeys(entry.sku for entry in self.entries or ()))
+
+    @property
+    def locations(self) -> list[str]:
+        """The locations, with the source of a transfer first."""
+        entries = sorted(self.entries or (), key=lambda entry: entry.delta > 0)
+        return list(dict.fromkeys(entry.location for entry in entries))
+
+    @property
+    def is_sale(self) -> bool:
+        return bool(self.entries) and all(entry.kind in SALES for entry in self.entries or ())
 
 
-async def _book(visit: Visit) -> Response:
-    _, form, client = visit.language, visit.form, visit.client
-    item = visit.stock.get_item(visit.query.get("sku", ""))
-    adjusts = form.get("action") == "adjust"
-    try:
-        quantity = visit.quantity(form.get("quantity", ""), item)
-        if not quantity:
-            raise FormError(_("Enter a quantity above 0."))
-        receipt = await (client.adjust if adjusts else client.receive)(
-            {item.sku: -quantity if adjusts and form.get("direction") != "add" else quantity},
-            location=form.get("location", MAIN),
-            reference=form.get("reference"),
-            note=form.get("note"),
-            idempotency_key=form.get("key"),
-        )
-    except (DistinvError, FormError) as error:
-        visit.fail(error)
-        return await item_page(visit)
-    return await visit.booked(receipt, "/ui/article", sku=item.sku)
+async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
+    """Read a command from the ledger. Its notice may be reopened after the command was undone."""
+    entries = [each for each in await _entries(client, seq) if each.kind != "already_counted"]
+    reversal = await client.resolve(undo_key(seq), timeout=_TIMEOUT_S)
+    if not isinstance(reversal, Receipt):
+        return Booking(seq, entries, is_undone)
+    undone = await _entries(client, reversal.seq)
+    counted = [(each.sku, each.location) for each in undone if each.kind == "already_counted"]
+    # A reversed count can have such an entry, and still change the stock.
+    changes: Counter[tuple[str, str]] = Counter()
+    for each in undone:
+        changes[each.sku, each.location] += each.delta
+    kept = dict.fromkeys(sku for sku, location in counted if not changes[sku, location])
+    return Booking(seq, entries, True, list(kept))
+
+
+async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
+    # Servers of earlier releases do not know `until`.
+    entries: list[LedgerEntry] = []
+    after = None
+    while True:
+        page = await client.ledger(since=seq, after=after, limit=_PAGE_ROWS, timeout=_TIMEOUT_S)
+        entries += [entry for entry in page if entry.seq == seq]
+        if (after := page.next) is None or any(entry.seq > seq for entry in page):
+            return entries
+
+
+def undo_key(seq: int) -> str:
+    """Return the idempotency key of a command's undo. All visitors use the same key."""
+    return f"page-undo-{seq}"

@@ -11,10 +11,9 @@ from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page import history, orders, overview, stocktakes
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Table
-from distinv.web.page.routes import PageRoute
 from distinv.web.page.spreadsheets import attachment, csv_line
 from distinv.web.page.upload_store import cannot_store
-from distinv.web.page.visit import Visit
+from distinv.web.page.visit import PageRoute, Visit
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile
 

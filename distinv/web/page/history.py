@@ -8,16 +8,11 @@ from functools import cache
 
 from starlette.responses import Response
 
-from distinv._util.times import (
-    DAY_END,
-    DAY_START,
-    parse_time,
-)
+from distinv._util.times import DAY_END, DAY_START, parse_time
 from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import Fetch, Row, Table, item_of, read_all, read_screen, sku_filter
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit, macros
+from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen, sku_filter
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
 
 def routes() -> list[PageRoute]:
@@ -27,8 +22,7 @@ def routes() -> list[PageRoute]:
 async def _history(visit: Visit) -> Response:
     # Older entries never change, and a filter by location is too expensive to repeat on each sale.
     is_live = not any(map(visit.query.get, ("after", "location")))
-    if visit.is_unchanged(is_live and visit.stock.copy.seq):
-        return visit.not_modified()
+    visit.stop_if_unchanged(is_live and visit.stock.copy.seq)
     return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _entries))
 
 
@@ -38,7 +32,7 @@ async def table(visit: Visit) -> Table:
 
     async def rows() -> AsyncIterator[Row]:
         async for entry in read_all(fetch):
-            item = item_of(visit, entry.sku)
+            item = visit.item(entry.sku)
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),

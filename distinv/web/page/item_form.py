@@ -26,8 +26,7 @@ from distinv.inventory.protocol.barcodes import BARCODE_ATTRIBUTES, BARCODES_MAX
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Item
 from distinv.web.page.language import FormError
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 Fields: TypeAlias = Mapping[str, str]
 """The values of an item as text, by the name of the form's field."""
@@ -62,15 +61,13 @@ def routes() -> list[PageRoute]:
 
 
 async def _new(visit: Visit) -> Response:
-    if visit.is_unchanged():
-        return visit.not_modified()
+    visit.stop_if_unchanged()
     blank = _fields_of(visit, Item(""), None)
     return _render(visit, None, {**blank, "barcodes": visit.query.get("barcode", "")}, blank)
 
 
 async def _edit(visit: Visit) -> Response:
-    if visit.is_unchanged():
-        return visit.not_modified()
+    visit.stop_if_unchanged()
     item, point = await _read(visit, visit.query.get("sku", ""))
     fields = _fields_of(visit, item, point)
     return _render(visit, item, fields, fields)

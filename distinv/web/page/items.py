@@ -1,4 +1,4 @@
-"""An item's page, with its stock and latest movements."""
+"""An item's page, with its stock, its latest movements, and forms to receive and correct."""
 
 from __future__ import annotations
 
@@ -9,26 +9,28 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from distinv.errors import Unavailable
-from distinv.model import LedgerEntry, Level
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.errors import DistinvError, Unavailable
+from distinv.model import MAIN, LedgerEntry, Level
+from distinv.web.page.language import FormError
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 HISTORY = 200
 
 
 def routes() -> list[PageRoute]:
-    return [PageRoute("GET", "/ui/article", item_page, "stock")]
+    return [
+        PageRoute("GET", "/ui/article", _show, "stock"),
+        PageRoute("POST", "/ui/article", _book, "stock"),
+    ]
 
 
-async def item_page(visit: Visit) -> Response:
+async def _show(visit: Visit) -> Response:
     copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
     levels = copy.levels(item.sku)
     available, shortage = copy.available(item.sku), copy.shortage(item.sku)
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
-    if visit.is_unchanged(item.version, quantities, available, shortage, reorder_point):
-        return visit.not_modified()
+    visit.stop_if_unchanged(item.version, quantities, available, shortage, reorder_point)
     entries = await _history(visit, item.sku)
     return visit.render(
         "article",
@@ -40,6 +42,27 @@ async def item_page(visit: Visit) -> Response:
         entries=entries,
         curve=curve_of(entries, levels) if entries else None,
     )
+
+
+async def _book(visit: Visit) -> Response:
+    _, form, client = visit.language, visit.form, visit.client
+    item = visit.stock.get_item(visit.query.get("sku", ""))
+    adjusts = form.get("action") == "adjust"
+    try:
+        quantity = visit.quantity(form.get("quantity", ""), item)
+        if not quantity:
+            raise FormError(_("Enter a quantity above 0."))
+        receipt = await (client.adjust if adjusts else client.receive)(
+            {item.sku: -quantity if adjusts and form.get("direction") != "add" else quantity},
+            location=form.get("location", MAIN),
+            reference=form.get("reference"),
+            note=form.get("note"),
+            idempotency_key=form.get("key"),
+        )
+    except (DistinvError, FormError) as error:
+        visit.fail(error)
+        return await _show(visit)
+    return await visit.booked(receipt, "/ui/article", sku=item.sku)
 
 
 async def _history(visit: Visit, sku: str) -> Sequence[LedgerEntry] | None:

@@ -12,7 +12,7 @@ from anyio.lowlevel import checkpoint
 from attrs import frozen
 
 from distinv.errors import DistinvError, Unavailable, VersionMismatch
-from distinv.model import Cursor, Item, Page
+from distinv.model import Cursor, Page
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
 
@@ -115,11 +115,6 @@ async def cooperatively(rows: Iterable[Row]) -> AsyncIterator[Row]:
         yield row
 
 
-def item_of(visit: Visit, sku: str) -> Item:
-    """Return an item, or a substitute if it has been deleted."""
-    return visit.stock.copy.items.get(sku) or Item(sku)
-
-
 def sku_filter(visit: Visit) -> str | None:
     """Return the SKU for the parameter `sku`, which can also be a barcode. Raises FormError."""
     code = visit.query.get("sku", "")
@@ -136,8 +131,3 @@ def scanned_sku(visit: Visit, code: str) -> str | None:
             _("Several items have this barcode. Enter one of: {skus}.", skus=", ".join(skus[:10]))
         )
     return skus[0] if skus else None
-
-
-def may_change(visit: Visit, right: str, locations: Iterable[str | None]) -> bool:
-    """Return whether the visitor's credential has a right at all of these locations."""
-    return visit.may(right) and set(locations).issubset(visit.locations())

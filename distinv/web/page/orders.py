@@ -15,15 +15,12 @@ from distinv.web.page.listing import (
     Fetch,
     Row,
     Table,
-    item_of,
-    may_change,
     page_number,
     read_all,
     read_screen,
     sku_filter,
 )
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit, macros
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 from distinv.wire.versions import Since
 
 _LINES = 100
@@ -56,8 +53,7 @@ def routes() -> list[PageRoute]:
 
 
 async def _orders(visit: Visit) -> Response:
-    if visit.is_unchanged(visit.stock.copy.position):
-        return visit.not_modified()
+    visit.stop_if_unchanged(visit.stock.copy.position)
     return visit.render(
         "orders",
         show=_show(visit),
@@ -68,8 +64,7 @@ async def _orders(visit: Visit) -> Response:
 
 
 async def _order(visit: Visit) -> Response:
-    if visit.is_unchanged(visit.stock.copy.position):
-        return visit.not_modified()
+    visit.stop_if_unchanged(visit.stock.copy.position)
     order = await _read(visit)
     lines = _lines_of(visit, order)
     page, pages = page_number(visit, len(lines), _LINES)
@@ -81,7 +76,7 @@ async def _order(visit: Visit) -> Response:
         page=page,
         pages=pages,
         goods=_goods_of(lines),
-        may_advance=order.state in _OPEN and may_change(visit, "sell", locations),
+        may_advance=order.state in _OPEN and visit.may("sell", locations),
     )
 
 
@@ -189,7 +184,7 @@ def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
         is_sellable = location in copy.locations and copy.locations[location].sellable
         free = level.on_hand - level.reserved - level.committed if is_sellable else 0
         line = OrderLine(
-            item_of(visit, sku),
+            visit.item(sku),
             location,
             open=quantity if order.state in _OPEN else 0,
             shipped=shipped.get((sku, location), 0),

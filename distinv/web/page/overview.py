@@ -11,8 +11,7 @@ from starlette.responses import Response
 from distinv.api.stock_copy import Selection, StockCopy
 from distinv.model import MAIN, Item
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import Visit
+from distinv.web.page.visit import PageRoute, Visit
 
 RECENT = 10
 _SEARCH_CHARS_MAX = 100
@@ -49,8 +48,7 @@ def routes() -> list[PageRoute]:
 
 async def _overview(visit: Visit) -> Response:
     stock, copy, chosen = visit.stock, visit.stock.copy, _filter(visit)
-    if visit.is_unchanged(copy.position):
-        return visit.not_modified()
+    visit.stop_if_unchanged(copy.position)
     if (skus := copy.scanned(chosen.text)) and copy.find(chosen.text, "all", 0, 0)[0] == 1:
         return visit.redirect("/ui/article", sku=skus[0])
     totals = {show: chosen._replace(show=show).find(copy, 0, 0)[0] for show in _SELECTIONS}

@@ -7,12 +7,11 @@ from collections.abc import Mapping
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
-from distinv.model import Item, Receipt
+from distinv.model import Receipt
+from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.undo import read_booking
-from distinv.web.page.visit import Visit, new_key, with_query
+from distinv.web.page.visit import PageRoute, Visit, new_key, with_query
 
 PATH = "/ui/scan"
 _RIGHTS = {"delivery": "receive", "move": "receive", "sale": "sell", "write-off": "count"}
@@ -37,8 +36,7 @@ def routes() -> list[PageRoute]:
 
 
 async def _show(visit: Visit) -> Response:
-    if visit.is_unchanged():
-        return visit.not_modified()
+    visit.stop_if_unchanged()
     return _Screen(visit, visit.query).render()
 
 
@@ -77,7 +75,7 @@ async def _change(visit: Visit) -> Response:
             case "again" if argument.isdecimal() and len(argument) < 18:
                 await screen.reopen(int(argument))
     except IdempotencyKeyReused as error:
-        visit.booking = await read_booking(visit, error.original_seq)
+        visit.booking = await read_booking(visit.client, error.original_seq)
         settings["key"] = new_key()
         return screen.render(
             422,
@@ -157,17 +155,17 @@ class _Screen:
 
         An item that was counted since is left out, because its count already includes the goods.
         """
-        _, items = self._visit.language, self._visit.stock.copy.items
+        _ = self._visit.language
         if self.draft.lines:
             raise FormError(_("Book or remove the current lines first."))
-        booking = await read_booking(self._visit, seq)
+        booking = await read_booking(self._visit.client, seq)
         if not booking.entries or any(each.kind not in _KINDS for each in booking.entries):
             return
         first = booking.entries[0]
         counted = set(booking.counted_since)
         amounts = {each.sku: abs(each.delta) for each in booking.entries if each.sku not in counted}
         for sku, amount in list(amounts.items())[:LINES_MAX]:
-            text = _.entry(amount, items.get(sku, Item(sku)))
+            text = _.entry(amount, self._visit.item(sku))
             self.draft.lines.append(DraftLine(sku, True, text, text))
         self.settings |= {
             "kind": _KINDS[first.kind],

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 from weakref import WeakKeyDictionary
 
 import anyio
-from attrs import evolve
+from attrs import evolve, field, frozen
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
@@ -31,7 +31,6 @@ from distinv.web.guards import AnonymousPolicy, ConcurrencyLimit, check_same_ori
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page import (
     barcodes,
-    booking,
     downloads,
     history,
     item_form,
@@ -44,8 +43,14 @@ from distinv.web.page import (
     uploads,
 )
 from distinv.web.page.language import LANGUAGES
-from distinv.web.page.routes import PageRoute, View
-from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
+from distinv.web.page.visit import (
+    CREDENTIAL_COOKIE,
+    LANGUAGE_COOKIE,
+    NotModified,
+    PageRoute,
+    View,
+    Visit,
+)
 from distinv.web.problems import RequestError
 
 _MODULES = (
@@ -54,7 +59,6 @@ _MODULES = (
     item_form,
     orders,
     history,
-    booking,
     undo,
     scanning,
     barcodes,
@@ -78,26 +82,20 @@ _MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xm
 _STATIC = files(__package__) / "static"
 
 
+@frozen
 class Site:
-    def __init__(
-        self,
-        stock: LiveStock,
-        access: Access,
-        anonymous: AnonymousPolicy,
-        keys: KeysInUse,
-        limit: ConcurrencyLimit,
-    ) -> None:
-        self._stock = stock
-        self._access = access
-        self._anonymous = anonymous
-        self._keys = keys
-        self._limit = limit
-        self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]]
-        """Maps each visitor's client to its claims and the time when a server last confirmed
-        them.
-        """
-        self._confirmed = WeakKeyDictionary()
-        self._routes: list[PageRoute] = [route for each in _MODULES for route in each.routes()]
+    _stock: LiveStock
+    _access: Access
+    _anonymous: AnonymousPolicy
+    _keys: KeysInUse
+    _limit: ConcurrencyLimit
+    _confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]] = field(
+        factory=WeakKeyDictionary
+    )
+    """The claims of each visitor's client, and the time when a server last confirmed them."""
+    _routes: list[PageRoute] = field(
+        factory=lambda: [route for each in _MODULES for route in each.routes()]
+    )
 
     def routes(self) -> list[Route]:
         routes = [
@@ -160,7 +158,10 @@ class Site:
                 with suppress(DistinvError):  # A view that needs the stock reports the error.
                     await self._stock.wait(timeout=_LOADING_S)
                 visit.booking = await undo.booking_to_show(visit)
-                response = await view(visit)
+                try:
+                    response = await view(visit)
+                except NotModified:
+                    return visit.not_modified()
                 if response.status_code == 303:
                     self._keys.may_be_applied(visit.form.get("key"))
                 return response

@@ -8,9 +8,7 @@ from decimal import Decimal
 
 from starlette.responses import Response
 
-from distinv._util.times import (
-    format_short_time,
-)
+from distinv._util.times import format_short_time
 from distinv.files.export.writing import as_text
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.web.page.language import Language

@@ -18,13 +18,10 @@ from distinv.web.page.listing import (
     Row,
     Table,
     cooperatively,
-    item_of,
-    may_change,
     page_number,
     scanned_sku,
 )
-from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 ROWS = 100
 _CLOSED_SHOWN = 10
@@ -49,8 +46,7 @@ def routes() -> list[PageRoute]:
 
 
 async def listing(visit: Visit) -> Response:
-    if visit.is_unchanged(visit.stock.copy.counted_at):
-        return visit.not_modified()
+    visit.stop_if_unchanged(visit.stock.copy.counted_at)
     listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
     counts = [each async for each in listed][::-1]
     closed = [each for each in counts if each.state != "open"][:_CLOSED_SHOWN]
@@ -70,15 +66,14 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
     copy, show = visit.stock.copy, visit.query.get("show", "")
     # The review has no live updates, so that it cannot change just before a click.
     shown = {"review": None, "uncounted": copy.position}.get(show, copy.counted_at)
-    if visit.is_unchanged(shown):
-        return visit.not_modified()
+    visit.stop_if_unchanged(shown)
     try:
         at = counting.counted_at(visit)
     except FormError as error:
         at = None
         visit.fail(error)
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
-    may_count = count.state == "open" and may_change(visit, "count", [count.location])
+    may_count = count.state == "open" and visit.may("count", [count.location])
     if not ((show == "review" and may_count) or (show == "uncounted" and count.state == "open")):
         show = ""
     differences = [line for line in count.lines if line.variance and not line.superseded]
@@ -165,13 +160,13 @@ async def table(visit: Visit) -> Table:
     headings = [_("SKU"), _("Name"), _("Unit"), _("Location"), _("Expected"), _("Counted")]
 
     def uncounted() -> Iterator[Row]:
-        for item in map(partial(item_of, visit), _uncounted(visit, count)):
+        for item in map(visit.item, _uncounted(visit, count)):
             on_hand = item.from_units(copy.level(item.sku, count.location).on_hand)
             yield item.sku, item.name, item.unit, count.location, on_hand, None
 
     def counted() -> Iterator[Row]:
         for line in _differences_first(count):
-            item = item_of(visit, line.sku)
+            item = visit.item(line.sku)
             amounts = map(item.from_units, (line.expected, line.counted))
             difference = _("Superseded") if line.superseded else item.from_units(line.variance)
             yield item.sku, item.name, item.unit, count.location, *amounts, difference
@@ -195,7 +190,7 @@ def _uncounted(visit: Visit, count: Count) -> list[str]:
 def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:
     by_unit: dict[str, list[tuple[int, int]]] = {}
     for line in lines:
-        item = item_of(visit, line.sku)
+        item = visit.item(line.sku)
         by_unit.setdefault(item.unit, []).append((line.variance, item.scale))
     totals = []
     for unit, variances in sorted(by_unit.items()):

@@ -19,10 +19,9 @@ from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page import upload_steps
 from distinv.web.page.language import FormError
 from distinv.web.page.multipart import read_form
-from distinv.web.page.routes import PageRoute
 from distinv.web.page.spreadsheets import attachment
 from distinv.web.page.upload_store import UploadedFile, UploadStore, cannot_store
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile
 
@@ -53,8 +52,7 @@ class _Uploads:
     async def files(self, visit: Visit) -> Response:
         uploads = self._store.of(_owner(visit))[::-1]
         states = [(each.id, each.revision, each.state) for each in uploads]
-        if visit.is_unchanged(states):
-            return visit.not_modified()
+        visit.stop_if_unchanged(states)
         return visit.render(
             "files", uploads=uploads, megabytes=FILE_BYTES_MAX >> 20, **await _choices(visit)
         )
@@ -77,8 +75,7 @@ class _Uploads:
 
     async def show(self, visit: Visit) -> Response:
         upload = self._find(visit)
-        if visit.is_unchanged(upload.revision, upload.state, upload.is_booking):
-            return visit.not_modified()
+        visit.stop_if_unchanged(upload.revision, upload.state, upload.is_booking)
         return await _render(visit, upload)
 
     async def change(self, visit: Visit) -> Response:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, Literal, TypeAlias, get_args
 from urllib.parse import parse_qsl, urlencode
 
+from attrs import frozen
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
@@ -24,12 +25,9 @@ from distinv.model import MAIN, Item, Receipt, Shortage
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
+from distinv.web.page.booking import Booking
 from distinv.web.page.language import FormError, Language, QuantityQuestioned, choose_language
-from distinv.web.page.routes import PageRoute, Section
 from distinv.web.problems import RequestError
-
-if TYPE_CHECKING:  # The views of that module need a visit.
-    from distinv.web.page.undo import Booking
 
 CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
@@ -55,6 +53,34 @@ _HEADERS = {
     "Referrer-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
 }
+
+
+View: TypeAlias = Callable[["Visit"], Awaitable[Response]]
+Section: TypeAlias = Literal["stock", "scan", "orders", "history", "stocktakes", "files"]
+"""The entries of the navigation bar, in their order."""
+
+
+@frozen
+class PageRoute:
+    """An entry of the route table. Each module of views has a `routes()` function."""
+
+    method: Literal["GET", "POST"]
+    path: str
+    view: View
+    section: Section | None = None
+    """The entry to highlight in the navigation bar. It links to the section's first GET route."""
+    rights: tuple[str, ...] = ("read",)
+    """The navigation bar links to this route only if the visitor has one of these rights."""
+    reads_body: bool = False
+    """Whether the view reads the request body itself. Otherwise, the body is a URL-encoded form."""
+    fields_max: int = 40
+    """Maximum number of fields in the form."""
+    keeps: tuple[str, ...] = ()
+    """Query parameters that identify this page, although other pages use them only once."""
+
+
+class NotModified(Exception):
+    """The browser already has the page that a view is about to render."""
 
 
 def macros(template: str, language: Language, **values: Any) -> Any:
@@ -103,9 +129,18 @@ class Visit:
     def admit(self, client: InventoryClient, claims: Claims | None, *, signed_in: bool) -> None:
         self.admitted, self.client, self.claims, self.signed_in = True, client, claims, signed_in
 
-    def may(self, right: str) -> bool:
-        """Return whether to show the forms that need `right`. This does not enforce the right."""
+    def may(self, right: str, locations: Collection[str | None] = ()) -> bool:
+        """Return whether to show forms that need `right` at `locations`. This enforces nothing."""
+        if locations and not set(locations).issubset(self.locations()):
+            return False
         return self.claims is None or self.claims.may(right)
+
+    def may_undo(self, booking: Booking) -> bool:
+        """Return whether there is anything to undo, and the visitor's credential allows it."""
+        if booking.is_undone or booking.entries == []:
+            return False
+        rights = ("count", "sell") if booking.is_sale else ("count",)
+        return any(self.may(right, booking.locations) for right in rights)
 
     def has_server_before(self, protocol: int) -> bool:
         endpoint = backend_of(self.client).endpoint
@@ -156,9 +191,12 @@ class Visit:
                 return code, skus[0]
         return None
 
+    def item(self, sku: str) -> Item:
+        """Return an item, or a substitute if it has been deleted."""
+        return self.stock.copy.items.get(sku) or Item(sku)
+
     def name_of(self, sku: str) -> str:
-        item = self.stock.copy.items.get(sku)
-        return item.name if item and item.name else sku
+        return self.item(sku).name or sku
 
     # --- links --------------------------------------------------------------------------------
 
@@ -215,8 +253,8 @@ class Visit:
 
     # --- responses ----------------------------------------------------------------------------
 
-    def is_unchanged(self, *shown: object) -> bool:
-        """Compute the page's ETag, and return whether the browser's cached copy is still current.
+    def stop_if_unchanged(self, *shown: object) -> None:
+        """Compute the page's ETag, and raise NotModified if the browser's copy is still current.
 
         `shown` is the data that the page displays.
         """
@@ -224,7 +262,8 @@ class Visit:
         state = shown, stock.is_current, stock.leader_changes, self.language.code
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
         self.version = f'W/"{blake2b(repr((state, servers)).encode(), digest_size=8).hexdigest()}"'
-        return not for_query(self.headers).passes_if_none_match(self.version)
+        if not for_query(self.headers).passes_if_none_match(self.version):
+            raise NotModified
 
     def not_modified(self) -> Response:
         return Response(status_code=304, headers={**_HEADERS, "ETag": self.version})
