@@ -178,6 +178,7 @@ def test_every_view_fits_the_viewport_and_passes_axe(shop, page, first):
     paths = "/?", "/ui/article?sku=MUG", "/ui/stocktakes?", f"/ui/stocktake?id={count.id}&last=MUG"
     order = shop.client.backorder({"LONG": 1}, reference="y" * 120)
     paths += "/ui/orders?", "/ui/edit-item?sku=MUG", "/ui/history?", f"/ui/order?id={order.id}"
+    paths += f"/ui/booking?seq={shop.client.purchase({'CUP': 1}).seq}", "/ui/locations?"
     looks = (360, "dark", "de"), (1920, "light", "en")
     for turn, path in enumerate(paths, first):
         width, scheme, language = looks[turn % 2]
@@ -240,6 +241,41 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
     expect(quantity(screen, "4006381333931")).to_have_value("1")
     assert shop.client.available("MUG") == before
     shop.call(leader.start)
+
+
+def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen):
+    def sell(reference, *codes):
+        screen.get_by_label("Order or receipt").fill(reference)
+        screen.keyboard.type("\n" + "".join(f"{code}\n" for code in codes))
+        screen.get_by_role("button", name="Book the sale").click()
+
+    def sold(reference):
+        return {entry.sku: -entry.delta for entry in shop.client.ledger(reference=reference)}
+
+    states = screen.locator("#bookings b")
+    shop.client.put_item("RARE")
+    screen.get_by_role("button", name="Sale", exact=True).click()
+    sell("Q-0", "MUG")
+    expect(screen.locator("#booked")).to_contain_text("Sold")
+    screen.route("**/ui/scan", lambda r: r.abort() if r.request.post_data else r.continue_())
+    sell("Q-1", "RARE")
+    sell("Q-2", "MUG", "MUG")
+    sell("Q-3", "CUP")
+    screen.keyboard.type("CUP\n")
+    expect(screen.locator("#booked")).to_have_count(0)
+    screen.on("dialog", lambda dialog: dialog.accept())
+    screen.reload()
+    expect(states).to_have_text(["Waiting"] * 3)
+    screen.unroute_all(behavior="wait")
+    expect(states).to_have_text(["Not booked", "Booked", "Booked"])
+    expect(screen.locator("#bookings .bad")).to_contain_text("not enough stock of RARE")
+    shop.client.receive({"RARE": 1})
+    screen.get_by_role("button", name="Edit the lines").click()
+    screen.get_by_role("button", name="Book the sale").click()
+    expect(states).to_have_text(["Not booked", "Booked"])
+    assert [sold(f"Q-{n}") for n in (1, 2, 3)] == [{"RARE": 1}, {"MUG": 2}, {"CUP": 1}]
+    screen.get_by_role("button", name="Edit the lines").click()
+    expect(quantity(screen, "Cup")).to_have_value("1")
 
 
 def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):

@@ -341,3 +341,63 @@ async def test_scan_screen_understands_every_form_of_a_barcode(shop):
     }
     found = {code: (await (await visit(shop)).scan(code)).lines for code in forms}
     assert found == {code: [(sku, "1")] for code, sku in forms.items()}
+
+
+async def newest_booking(shop):
+    return (await visit(shop, "/ui/history")).link("/ui/booking")
+
+
+async def test_history_returns_parts_of_a_sale_once_and_never_too_many(shop):
+    async def give_back(quantity, key, **more):
+        return await submit(
+            shop, sale, action="return", key=key, **{"quantity.0": quantity}, **more
+        )
+
+    await shop.client.put_location("back")
+    await shop.client.purchase({"MUG": 4})
+    sale = await newest_booking(shop)
+    assert "Sold" in (await visit(shop, "/ui/history")).text
+    for _ in range(2):
+        assert "Booked: +1. Returned" in (await give_back("1", "a")).text
+    assert "Left to return: Blue mug: 3." in (await give_back("4", "b")).text
+    assert [(await give_back(text, "c")).status for text in ("", "-1", "0.5", EAN)] == [400] * 4
+    await give_back("2", "d", to="at back")
+    await give_back("1", "e", to="nowhere")
+    for page in await give_back("1", "f"), await (await visit(shop, sale)).undo():
+        assert "returned in full" in page.text
+    assert (await on_hand(shop), await on_hand(shop, location="back")) == (2, 2)
+    assert (await visit(shop, "/ui/booking?seq=9999")).status == 404
+
+
+async def test_history_undoes_a_booking_again_after_its_undo_was_undone(shop):
+    await shop.client.receive({"MUG": 10})
+    delivery = await newest_booking(shop)
+    assert "Book the return" not in (await visit(shop, delivery)).text
+    for _ in range(2):
+        await (await visit(shop, delivery)).undo()
+        assert await on_hand(shop) == 5
+        assert "/ui/undo" not in (await visit(shop, delivery)).html
+        await (await visit(shop, await newest_booking(shop))).undo()
+        assert await on_hand(shop) == 15
+
+
+async def test_reader_cannot_return_goods_or_create_a_location(shop):
+    await shop.client.purchase({"MUG": 1})
+    sale = await newest_booking(shop)
+    await shop.sign_in(make_credential(KEY, make_claims("ann", "read")))
+    assert "/ui/booking" not in await shop.text("/ui/history")
+    assert (await submit(shop, sale, **{"quantity.0": "1"})).status == 403
+    assert (await submit(shop, "/ui/locations", name="van")).status == 403
+
+
+async def test_move_leads_to_a_new_location_and_keeps_its_lines(shop):
+    screen = await (await (await visit(shop)).scan("MUG")).send("kind move")
+    assert "A move needs a second location" in screen.text
+    form = screen.link("/ui/locations")
+    for name in " ", "main", "Main", "x" * 200:
+        assert 'id="problem"' in (await submit(shop, form, name=name)).html
+    for _ in range(2):
+        screen = await submit(shop, form, name="van")
+    assert "main → van" in (await screen.send("book")).text
+    found = {each.name: each.sellable for each in await shop.client.list_locations()}
+    assert found == {"main": True, "van": False}

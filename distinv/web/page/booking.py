@@ -9,7 +9,7 @@ from attrs import frozen
 
 from distinv.api.corrections import SALES
 from distinv.client.client import InventoryClient
-from distinv.model import LedgerEntry, Receipt
+from distinv.model import LedgerEntry, Line, Receipt
 
 _PAGE_ROWS = 250
 _TIMEOUT_S = 2.0
@@ -23,6 +23,12 @@ class Booking:
     is_undone: bool = False
     counted_since: Sequence[str] = ()
     """SKUs whose stock the undo left unchanged, because a later count had corrected it."""
+    undo_key: str | None = None
+
+    @property
+    def lines(self) -> list[Line]:
+        """The total change of each level."""
+        return [Line(sku, delta, at) for (sku, at), delta in _changes(self.entries or []).items()]
 
     @property
     def skus(self) -> list[str]:
@@ -42,17 +48,27 @@ class Booking:
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
     """Read a command from the ledger. Its notice may be reopened after the command was undone."""
     entries = [each for each in await _entries(client, seq) if each.kind != "already_counted"]
-    reversal = await client.resolve(undo_key(seq), timeout=_TIMEOUT_S)
-    if not isinstance(reversal, Receipt):
-        return Booking(seq, entries, is_undone)
-    undone = await _entries(client, reversal.seq)
+    # An undo can itself be undone. The command then counts again, and needs a new undo key.
+    chain = [seq]
+    while isinstance(undo := await client.resolve(_key_of(chain[-1]), timeout=_TIMEOUT_S), Receipt):
+        if undo.seq <= chain[-1]:  # Another program has used the key.
+            break
+        chain.append(undo.seq)
+    if len(chain) % 2:
+        return Booking(seq, entries, is_undone, undo_key=_key_of(chain[-1]))
+    undone = await _entries(client, chain[-1])
     counted = [(each.sku, each.location) for each in undone if each.kind == "already_counted"]
     # A reversed count can have such an entry, and still change the stock.
-    changes: Counter[tuple[str, str]] = Counter()
-    for each in undone:
-        changes[each.sku, each.location] += each.delta
+    changes = _changes(undone)
     kept = dict.fromkeys(sku for sku, location in counted if not changes[sku, location])
     return Booking(seq, entries, True, list(kept))
+
+
+def _changes(entries: list[LedgerEntry]) -> Counter[tuple[str, str]]:
+    changes: Counter[tuple[str, str]] = Counter()
+    for each in entries:
+        changes[each.sku, each.location] += each.delta
+    return changes
 
 
 async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
@@ -66,6 +82,6 @@ async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
             return entries
 
 
-def undo_key(seq: int) -> str:
+def _key_of(seq: int) -> str:
     """Return the idempotency key of a command's undo. All visitors use the same key."""
     return f"page-undo-{seq}"

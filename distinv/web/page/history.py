@@ -33,10 +33,11 @@ async def table(visit: Visit) -> Table:
     async def rows() -> AsyncIterator[Row]:
         async for entry in read_all(fetch):
             item = visit.item(entry.sku)
+            label = str(kind(entry.kind, entry.reason))
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),
-                *(str(kind(entry.kind)), entry.reason, entry.reference, entry.note, entry.actor),
+                *(label, entry.reason, entry.reference, entry.note, entry.actor),
             )
 
     headings = [_("Time"), _("SKU"), _("Name"), _("Location"), _("Change"), _("On hand"), _("Unit")]

@@ -100,12 +100,7 @@ class _Screen:
         self.draft = Draft(visit, fields)
         self.settings = {name: fields.get(name, "") for name in _SETTINGS}
         self.settings["key"] = self.settings["key"] or new_key()
-        can_move = len(visit.locations()) > 1
-        self.kinds = [
-            kind
-            for kind, right in _RIGHTS.items()
-            if visit.may(right) and (kind != "move" or can_move)
-        ]
+        self.kinds = [kind for kind, right in _RIGHTS.items() if visit.may(right)]
 
     def address(self, **more: str) -> str:
         """Return the address of the screen with the settings that outlast a booking."""
@@ -191,6 +186,7 @@ class _Screen:
             "scan",
             status,
             kinds=self.kinds,
+            kept=_KEPT,
             settings=settings,
             lines=[self.draft.check(line) for line in self.draft.lines],
             totals=self.draft.totals(),

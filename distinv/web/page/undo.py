@@ -1,4 +1,4 @@
-"""The "Booked" notice that follows every change of the stock, and its Undo button."""
+"""Taking a booking back: the "Booked" notice, a booking's page, Undo and partial returns."""
 
 from __future__ import annotations
 
@@ -6,13 +6,20 @@ from contextlib import suppress
 
 from starlette.responses import Response
 
-from distinv.errors import AlreadyExists, DistinvError, InsufficientStock
-from distinv.web.page.booking import Booking, read_booking, undo_key
+from distinv.errors import DistinvError, InsufficientStock, NotFound
+from distinv.model import Line
+from distinv.web.page.booking import Booking, read_booking
+from distinv.web.page.language import FormError
+from distinv.web.page.listing import ROWS, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
 
 def routes() -> list[PageRoute]:
-    return [PageRoute("POST", "/ui/undo", _undo)]
+    return [
+        PageRoute("GET", "/ui/booking", _show, "history"),
+        PageRoute("POST", "/ui/booking", _return, "history", fields_max=ROWS + 10),
+        PageRoute("POST", "/ui/undo", _undo),
+    ]
 
 
 async def booking_to_show(visit: Visit) -> Booking | None:
@@ -25,6 +32,42 @@ async def booking_to_show(visit: Visit) -> Booking | None:
         with suppress(DistinvError):
             return await read_booking(visit.client, seq, is_undone=is_undone)
     return Booking(seq, is_undone=is_undone)
+
+
+async def _show(visit: Visit) -> Response:
+    visit.stop_if_unchanged()
+    _, booking = visit.language, await read_booking(visit.client, visit.number("seq"))
+    if not (lines := list(enumerate(booking.lines))):
+        raise NotFound(_("There is no such booking, or it has been archived."))
+    page, pages = page_number(visit, len(lines))
+    shown = lines[(page - 1) * ROWS : page * ROWS]
+    return visit.render("booking", booking=booking, lines=shown, page=page, pages=pages)
+
+
+async def _return(visit: Visit) -> Response:
+    """Take back some goods of a sale. The servers know how many have come back before."""
+    _, form, to = visit.language, visit.form, visit.form.get("to", "")
+    booking = await read_booking(visit.client, visit.number("seq"))
+    try:
+        lines = []
+        for at, line in enumerate(booking.lines if booking.is_sale else ()):
+            text = form.get(f"quantity.{at}", "").strip() or "0"
+            if quantity := _.quantity(text, visit.item(line.sku)):
+                lines.append(Line(line.sku, quantity, line.location))
+        if not lines:
+            raise FormError(_("Enter a quantity above 0."))
+        receipt = await visit.client.reverse(
+            booking.seq,
+            lines,
+            location=to.removeprefix("at ") if to.startswith("at ") else None,
+            restock=to != "nowhere",
+            reason="returned",
+            idempotency_key=form.get("key"),
+        )
+    except (DistinvError, FormError) as error:
+        visit.fail(error)
+        return await _show(visit)
+    return await visit.booked(receipt, visit.back("/ui/history"))
 
 
 async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
@@ -44,14 +87,12 @@ async def _undo(visit: Visit) -> Response:
     seq, answer = visit.number("seq"), visit.form.get("returned")
     reason = "returned" if answer == "yes" else "correction"
     try:
-        if not answer:
-            if (booking := await read_booking(visit.client, seq)).is_undone:
-                return visit.redirect(visit.back(), undone=seq)
-            if booking.is_sale and await _may_be_counted(visit, booking):
-                return visit.render("undo", shortages=(), may_retry=False)
-        with suppress(AlreadyExists):
-            receipt = await visit.client.reverse(seq, reason=reason, idempotency_key=undo_key(seq))
-            await visit.catch_up(receipt.seq)
+        if (booking := await read_booking(visit.client, seq)).is_undone:
+            return visit.redirect(visit.back(), undone=seq)
+        if not answer and booking.is_sale and await _may_be_counted(visit, booking):
+            return visit.render("undo", shortages=(), may_retry=False)
+        receipt = await visit.client.reverse(seq, reason=reason, idempotency_key=booking.undo_key)
+        await visit.catch_up(receipt.seq)
     except InsufficientStock as error:
         return visit.render("undo", 409, shortages=error.shortages, may_retry=False)
     except DistinvError as error:

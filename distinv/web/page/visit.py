@@ -21,6 +21,7 @@ from distinv.client.live import LiveStock
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.http_errors import detail_of, status_of
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.model import MAIN, Item, Receipt, Shortage
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
@@ -344,6 +345,14 @@ class Visit:
                 return _("There is no such item.")
             case errors.UnknownCount():
                 return _("There is no such stocktake.")
+            case errors.QuantityExceeded():
+                left = [
+                    f"{self.name_of(each.sku)}: {_.number(each.available, self.item(each.sku))}"
+                    for each in error.shortages
+                ]
+                return _("Not booked. Left to return: {items}.", items="; ".join(left) or 0)
+            case errors.AlreadyExists() if reason_of(error)[0] is Reason.ALREADY_REVERSED:
+                return _("This booking has already been undone or returned in full.")
             case errors.AlreadyExists():
                 return _("This stocktake is closed.")
             case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
