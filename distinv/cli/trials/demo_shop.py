@@ -10,6 +10,7 @@ import sys
 from contextlib import suppress
 from itertools import count
 from random import Random
+from typing import TYPE_CHECKING
 
 import anyio
 
@@ -19,7 +20,9 @@ from distinv.cli.serving.web import http_server, listen
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import ConfigError, DistinvError
-from distinv.testing.processes import ServerProcesses
+
+if TYPE_CHECKING:
+    from distinv.testing.processes import ServerProcesses
 
 _STOCK = {
     "20725": ("Lunch bag, red spots", 140),
