@@ -65,6 +65,7 @@ async def download(shop, name, query=""):
         client=shop.client, stock=shop.stock, language=LANGUAGES["en"], query=values
     )
     visit.number = lambda name: int(values[name])
+    visit.item = shop.stock.get_item
     table = await TABLES[name](visit)
     return [dict(zip(table.headings, row, strict=True)) async for row in table.rows]
 
@@ -256,7 +257,7 @@ async def test_order_shows_its_goods_and_ships_once(shop):
 
 async def test_history_is_paged_and_filtered(shop, monkeypatch):
     async def changes(path):
-        return [row[-2] for row in cells(await shop.text(path), "history")[1:]]
+        return [row[-3] for row in cells(await shop.text(path), "history")[1:]]
 
     monkeypatch.setattr(listing, "ROWS", 2)
     await shop.client.put_location("back")

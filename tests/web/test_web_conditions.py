@@ -36,7 +36,7 @@ async def call():
 async def test_no_route_ignores_a_failing_precondition(call):
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
-        requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1", None))
+        requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1&seq=3", None))
     assert {("GET", "/metrics"), ("POST", "/ui/article")} < {
         (method, path.partition("?")[0]) for method, path, _ in requests
     }
