@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import tracemalloc
 from collections import Counter
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from types import UnionType
@@ -16,6 +18,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from sweeps import sweep
 
+import distinv
 from distinv.entry import HASH_BYTES, Ballot, Entry
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import Operation
@@ -24,7 +27,7 @@ from distinv.testing.fuzzing import __main__ as command
 from distinv.testing.fuzzing import campaign, files, inbox
 from distinv.testing.fuzzing.corpus import captured, sample_queries, work
 from distinv.testing.fuzzing.inbox import Outsider
-from distinv.testing.fuzzing.registry import TARGETS, chosen, untrusted_functions
+from distinv.testing.fuzzing.registry import TARGETS, chosen
 from distinv.testing.fuzzing.target import Fuzz
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.messages import Message, ReadIndexReply
@@ -36,6 +39,28 @@ LITTLE = settings(
 NAMES = sorted(TARGETS)
 STATEFUL = [name for name in NAMES if TARGETS[name].stateful]
 DECODERS = [name for name in NAMES if not TARGETS[name].stateful and TARGETS[name].cost == 1]
+
+
+def untrusted_functions() -> list[str]:
+    """Return the package's `*_untrusted` functions, in the format of `Target.covers`."""
+    root = Path(distinv.__file__).parent
+    found: list[str] = []
+    for path in sorted(root.rglob("*.py")):
+        module = path.relative_to(root).with_suffix("")
+        if module.parts[0] != "testing" and "_untrusted" in (text := path.read_text("utf-8")):
+            tree = ast.parse(text)
+            found += (".".join((*module.parts, name)) for name in _functions(tree, ()))
+    return found
+
+
+def _functions(node: ast.AST, within: tuple[str, ...]) -> Iterator[str]:
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)):
+            if child.name.endswith("_untrusted"):
+                yield ".".join((*within, child.name))
+            yield from _functions(child, (*within, child.name))
+        else:
+            yield from _functions(child, within)
 
 
 def test_every_parser_of_untrusted_input_has_a_fuzz_target() -> None:

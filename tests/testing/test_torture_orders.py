@@ -14,13 +14,15 @@ from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.torture.checker import check
 from distinv.testing.torture.history import Call, read_history, write_history
 from distinv.testing.torture.recorder import NamedClient, Recorder
-from distinv.testing.torture.workload import Workload, WorkloadSettings
+from distinv.testing.torture.workload import Workload
 
 
 async def record() -> list[Call]:
     recorder, random = Recorder(), Random(0)
     async with MemoryCluster(1) as cluster, cluster.client() as client:
-        workload = Workload(recorder, lambda _: cluster.client(), 0, WorkloadSettings(1, 1, 0))
+        workload = Workload(
+            recorder, lambda _: cluster.client(), seed=0, clients=1, callers=1, think_us=0
+        )
         await workload.open()
         for _ in range(300):
             operation, arguments = workload.orders.draw(random)

@@ -160,7 +160,7 @@ def replay(path: Path) -> int:
         if number % target.check_every == 0:
             fuzz.check()
     fuzz.check()
-    print(f"{target.name}, seed {seed}: {_counted(outcomes)}; no failure")
+    print(f"{target.name}, seed {seed}: {counted(outcomes)}; no failure")
     return 0
 
 
@@ -234,7 +234,8 @@ def run(
             print(f"{each.name}: memory use grew by {grown >> 20} MiB")
         failed |= bool(total.failures) or grown > GROWTH_BYTES
         seconds = time.perf_counter() - started
-        _print_report(total, grown, seconds, shares[-1][0] + 1 if shares else seed, as_json)
+        show = _print_json if as_json else _print_text
+        show(total, grown, seconds, shares[-1][0] + 1 if shares else seed)
     return 1 if failed else 0
 
 
@@ -246,37 +247,33 @@ def _print_failure(failure: Failure, directory: Path, as_json: bool) -> None:
         print(f"  or:    python -m distinv.testing.fuzzing --replay {path}", flush=True)
 
 
-def _print_report(total: Report, grown: int, seconds: float, next_seed: int, as_json: bool) -> None:
-    if as_json:
-        print(
-            json.dumps(
-                {
-                    "target": total.target,
-                    "verdict": "failed" if total.failures else "ok",
-                    "inputs": total.inputs,
-                    "seconds": round(seconds, 2),
-                    "inputs_per_second": round(total.inputs / seconds),
-                    "feeding_seconds": round(total.seconds, 2),
-                    "outcomes": dict(total.outcomes),
-                    "slowest_us": total.slowest_us,
-                    "slowest": total.slowest,
-                    "peak_mib": total.peak_bytes >> 20,
-                    "grown_mib": grown >> 20,
-                    "sizes": total.sizes,
-                    "failures": [
-                        {"problem": each.problem, "again": each.rerun_command}
-                        for each in total.failures
-                    ],
-                    "next_seed": next_seed,
-                }
-            ),
-            flush=True,
-        )
-        return
+def _print_json(total: Report, grown: int, seconds: float, next_seed: int) -> None:
+    report = {
+        "target": total.target,
+        "verdict": "failed" if total.failures else "ok",
+        "inputs": total.inputs,
+        "seconds": round(seconds, 2),
+        "inputs_per_second": round(total.inputs / seconds),
+        "feeding_seconds": round(total.seconds, 2),
+        "outcomes": dict(total.outcomes),
+        "slowest_us": total.slowest_us,
+        "slowest": total.slowest,
+        "peak_mib": total.peak_bytes >> 20,
+        "grown_mib": grown >> 20,
+        "sizes": total.sizes,
+        "failures": [
+            {"problem": each.problem, "again": each.rerun_command} for each in total.failures
+        ],
+        "next_seed": next_seed,
+    }
+    print(json.dumps(report), flush=True)
+
+
+def _print_text(total: Report, grown: int, seconds: float, next_seed: int) -> None:
     verdict = f"{len(total.failures)} FAILED" if total.failures else "ok"
     print(
         f"{total.target:<10} {verdict}: {total.inputs:,} inputs, "
-        f"{total.inputs / seconds:,.0f}/s; {_counted(total.outcomes)}"
+        f"{total.inputs / seconds:,.0f}/s; {counted(total.outcomes)}"
     )
     print(f"{'':<10} slowest {total.slowest_us:,} µs ({total.slowest})")
     kept = ", ".join(f"{name} {size}" for name, size in total.sizes.items() if size)
@@ -287,5 +284,5 @@ def _print_report(total: Report, grown: int, seconds: float, next_seed: int, as_
     )
 
 
-def _counted(outcomes: Counter[str]) -> str:
+def counted(outcomes: Counter[str]) -> str:
     return ", ".join(f"{count:,} {name}" for name, count in outcomes.most_common())

@@ -34,25 +34,8 @@ from distinv.testing.fuzzing.corpus import captured, captured_seal, sample_queri
 from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
 from distinv.testing.fuzzing.target import Decoding, Fuzz, Target
+from distinv.wire import frame
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.frame import (
-    HEADER_BYTES,
-    Ack,
-    Announce,
-    Data,
-    Hello,
-    RejectStream,
-    Unordered,
-    encode_ack,
-    encode_announce,
-    encode_data,
-    encode_hello,
-    encode_reject_stream,
-    encode_unordered,
-    parse_chunks_untrusted,
-    parse_header_untrusted,
-    version_untrusted,
-)
 from distinv.wire.keyring import ClientSeal, CredentialSeal, Keyring, make_box, make_credential
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 from distinv.wire.stream import StreamReader
@@ -61,26 +44,28 @@ from distinv.wire.stream import StreamReader
 
 
 def _header(data: bytes) -> None:
-    version_untrusted(data)
-    header = parse_header_untrusted(data)
+    frame.version_untrusted(data)
+    header = frame.parse_header_untrusted(data)
     assert len(header.fingerprint) == 4
     assert 0 < header.sender < 2**63
     assert header.counter > 0
 
 
 def _chunks(data: bytes) -> None:
-    chunks = parse_chunks_untrusted(data)
+    chunks = frame.parse_chunks_untrusted(data)
     again = b"".join(_ENCODERS[type(chunk)](chunk) for chunk in chunks)
     assert again == data, "chunks did not survive a round trip"
 
 
 _ENCODERS: dict[type, Callable[[Any], bytes]] = {
-    Unordered: lambda chunk: encode_unordered(chunk.body),
-    Data: lambda chunk: encode_data(chunk.epoch, chunk.seq, chunk.payload),
-    Ack: lambda chunk: encode_ack(chunk.epoch, chunk.next_seq, chunk.missing),
-    Announce: lambda chunk: encode_announce(chunk.epoch, chunk.next_seq),
-    Hello: lambda chunk: encode_hello(chunk.challenge, chunk.echo, chunk.wants_reply, chunk.speaks),
-    RejectStream: lambda chunk: encode_reject_stream(chunk.epoch),
+    frame.Unordered: lambda chunk: frame.encode_unordered(chunk.body),
+    frame.Data: lambda chunk: frame.encode_data(chunk.epoch, chunk.seq, chunk.payload),
+    frame.Ack: lambda chunk: frame.encode_ack(chunk.epoch, chunk.next_seq, chunk.missing),
+    frame.Announce: lambda chunk: frame.encode_announce(chunk.epoch, chunk.next_seq),
+    frame.Hello: lambda chunk: frame.encode_hello(
+        chunk.challenge, chunk.echo, chunk.wants_reply, chunk.speaks
+    ),
+    frame.RejectStream: lambda chunk: frame.encode_reject_stream(chunk.epoch),
 }
 
 
@@ -95,8 +80,8 @@ def _make_seals(seed: int) -> Fuzz:
 
 
 def _open(data: bytes, seals: tuple[Seal, ...]) -> None:
-    header = parse_header_untrusted(data)
-    head, sealed = data[:HEADER_BYTES], data[HEADER_BYTES:]
+    header = frame.parse_header_untrusted(data)
+    head, sealed = data[: frame.HEADER_BYTES], data[frame.HEADER_BYTES :]
     opened = 0
     for seal in seals:
         try:
@@ -124,8 +109,11 @@ def _make_tickets(seed: int) -> Fuzz:
     box = make_box(ring.offer(), b"k" * 32)
     examples.append(box)
     receivers: tuple[Seal, ...] = (
-        *(ring.seals[0], ClientSeal(_KEY), seals[0]),
-        *(KeySeal(_KEY), PlainSeal()),
+        ring.seals[0],
+        ClientSeal(_KEY),
+        seals[0],
+        KeySeal(_KEY),
+        PlainSeal(),
     )
     prints = (seals[0].fingerprint, ring.seals[0].fingerprint, bytes(4))
 
@@ -282,12 +270,12 @@ class _Group:
             list(strategy.on_deadline(self._now))
         list(strategy.on_message(NodeId(random.choice((1, 3))), data, self._now))
         strategy.check()
-        frame = parse_frame_untrusted(data)
-        if frame is None:
+        parsed = parse_frame_untrusted(data)
+        if parsed is None:
             raise BadDatagram("invalid frame")
-        assert encode_frame(*frame) == data
-        ranges = parse_ranges_untrusted(frame.content)
-        assert not ranges or encode_ranges(ranges) == frame.content
+        assert encode_frame(*parsed) == data
+        ranges = parse_ranges_untrusted(parsed.content)
+        assert not ranges or encode_ranges(ranges) == parsed.content
 
 
 def _make_group(seed: int) -> Fuzz:

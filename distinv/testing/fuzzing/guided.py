@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from distinv.testing.fuzzing.campaign import counted
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.registry import chosen
 from distinv.testing.fuzzing.target import Fuzz, Target
@@ -37,12 +38,8 @@ class Guided:
         self._outcomes[self.fuzz.feed(data)] += 1
         self._slowest_us = max(self._slowest_us, (time.perf_counter_ns() - start) // 1_000)
         if self._fed == self._left:
-            self._print_report()
-
-    def _print_report(self) -> None:
-        counted = ", ".join(f"{count:,} {word}" for word, count in self._outcomes.most_common())
-        name, slowest = self._target.name, f"slowest {self._slowest_us:,} µs"
-        print(f"{name}: {self._fed:,} inputs; {counted}; {slowest}", flush=True)
+            summary = f"{counted(self._outcomes)}; slowest {self._slowest_us:,} µs"
+            print(f"{self._target.name}: {self._fed:,} inputs; {summary}", flush=True)
 
 
 def run(atheris: Any, name: str, datagrams: int, seed: int, directory: Path) -> int:

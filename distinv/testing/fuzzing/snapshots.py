@@ -10,7 +10,7 @@ from __future__ import annotations
 import sqlite3
 import tempfile
 from collections.abc import Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache, partial
 from hashlib import blake2b
 from pathlib import Path
@@ -149,10 +149,9 @@ def forged(data: bytes, change: Callable[[Database], None], **state: Any) -> byt
     """Apply `change` to the store, recompute the digest, and return the new file contents."""
     with closing(opened(data)) as database:
         change(database)
-        try:
+        # The store may be too damaged to recompute its digest.
+        with suppress(sqlite3.Error, StorageError, OverflowError, TypeError):
             _recompute_state(database, state)
-        except (sqlite3.Error, StorageError, OverflowError, TypeError):
-            pass  # The store is too damaged to recompute its digest.
         return database.serialize()
 
 
@@ -163,10 +162,9 @@ def _corrupt(database: Database, random: Random, mutator: Mutator) -> None:
         else:
             _change(database, random)
     if random.random() < 0.7:
-        try:
+        # On failure, leave the levels inconsistent with the reservations.
+        with suppress(msgspec.MsgspecError, IndexError, sqlite3.Error, OverflowError, TypeError):
             _recompute_reserved(database)
-        except (msgspec.MsgspecError, IndexError, sqlite3.Error, OverflowError, TypeError):
-            pass  # Leave the levels inconsistent with the reservations.
 
 
 def _tables(database: Database) -> list[str]:
@@ -237,11 +235,11 @@ def _invalid_state_fields(random: Random) -> dict[str, Any]:
 def head_of(data: bytes) -> SnapshotHead:
     """Return a forged snapshot header that is consistent with the given file contents."""
     state: StoreState | None = None
-    try:
-        with closing(opened(data)) as database:
-            state = read_state(database)
-    except (sqlite3.Error, StorageError, IndexError, UnicodeDecodeError):
-        pass
+    with (
+        suppress(sqlite3.Error, StorageError, IndexError, UnicodeDecodeError),
+        closing(opened(data)) as database,
+    ):
+        state = read_state(database)
     if state is None or state.voters is None:
         with closing(opened(sample_store())) as database:
             state = read_state(database)
@@ -263,11 +261,11 @@ def head_of(data: bytes) -> SnapshotHead:
 
 def _verify(data: bytes) -> None:
     """Run the checks of `distinv verify`, which must report any damage without crashing."""
-    try:
-        with closing(opened(data)) as database:
-            list(problems(database))
-    except (StorageError, sqlite3.Error, UnicodeDecodeError):
-        pass
+    with (
+        suppress(StorageError, sqlite3.Error, UnicodeDecodeError),
+        closing(opened(data)) as database,
+    ):
+        list(problems(database))
 
 
 class _Snapshots(Fuzz):

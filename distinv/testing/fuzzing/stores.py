@@ -10,6 +10,7 @@ a later release can append such a command.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from random import Random
 
 import msgspec
@@ -51,10 +52,17 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 FLUSH_EVERY = 500
 
 
-class Store:
-    """A standalone state machine that applies log entries as it would in a server."""
+class _StoreFuzz(Decoding):
+    """A target with its own state machine, which applies log entries as it would in a server."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(
+        self,
+        seed: int,
+        examples: Sequence[bytes],
+        take: Callable[[bytes], None],
+        *allowed: type[Exception],
+    ) -> None:
+        super().__init__(seed, examples, take, allowed)
         self._random = Random(seed)
         self.limits = tight().limits
         self.machine = StateMachine(":memory:", self.limits)
@@ -107,46 +115,35 @@ class Store:
         self.machine.flush()
 
 
-class _Commands(Decoding):
+class _Commands(_StoreFuzz):
     """Decodes commands, and applies both valid and invalid commands to a store."""
 
     def __init__(self, seed: int) -> None:
-        self.store = Store(seed)
         super().__init__(seed, captured(False).commands, self._apply, InvalidRequest)
 
     def _apply(self, data: bytes) -> None:
         if data and not is_from_later_release(data):
-            self.store.command(data)
-        command = decode_command_untrusted(data, self.store.limits)
-        again = decode_command_untrusted(encode_command(command), self.store.limits)
+            self.command(data)
+        command = decode_command_untrusted(data, self.limits)
+        again = decode_command_untrusted(encode_command(command), self.limits)
         assert again == command
 
-    def check(self) -> None:
-        self.store.check()
 
-    def sizes(self) -> dict[str, int]:
-        return self.store.sizes()
-
-
-class _Queries(Decoding):
+class _Queries(_StoreFuzz):
     """Runs queries against a populated store."""
 
     def __init__(self, seed: int) -> None:
-        self.store = Store(seed)
         super().__init__(seed, captured(False).queries, self._ask, InvalidRequest)
 
     def _ask(self, data: bytes) -> None:
-        answer = queries.decode_query_result(self.store.machine.query(data))
-        query = queries.decode_query_untrusted(data, self.store.limits)
-        again = queries.decode_query_untrusted(queries.encode_query(query), self.store.limits)
+        answer = queries.decode_query_result(self.machine.query(data))
+        query = queries.decode_query_untrusted(data, self.limits)
+        again = queries.decode_query_untrusted(queries.encode_query(query), self.limits)
         assert again == query
-        assert answer.seq <= self.store.machine.seq
-
-    def check(self) -> None:
-        self.store.check()
+        assert answer.seq <= self.machine.seq
 
 
-class _Entries(Decoding):
+class _Entries(_StoreFuzz):
     """Fuzzes the state machine with the payloads of committed log entries.
 
     A payload that is not a valid batch is treated as containing no commands. The fuzzer skips
@@ -155,19 +152,12 @@ class _Entries(Decoding):
     """
 
     def __init__(self, seed: int) -> None:
-        self.store = Store(seed)
         examples = [*captured(False).payloads, *_batches(seed), *voter_payloads()]
-        super().__init__(seed, examples, self._apply, ())
+        super().__init__(seed, examples, self._apply)
 
     def _apply(self, data: bytes) -> None:
-        if not _is_batch_of_later_release(data, self.store.machine):
-            self.store.apply_batch(data)
-
-    def check(self) -> None:
-        self.store.check()
-
-    def sizes(self) -> dict[str, int]:
-        return self.store.sizes()
+        if not _is_batch_of_later_release(data, self.machine):
+            self.apply_batch(data)
 
 
 def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:

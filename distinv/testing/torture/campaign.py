@@ -44,7 +44,7 @@ from distinv.testing.torture.plan import Kind, LogKind
 from distinv.testing.torture.privileges import NotPermitted, remove_leftovers
 from distinv.testing.torture.recorder import Recorder
 from distinv.testing.torture.sockets import count_sockets
-from distinv.testing.torture.workload import Workload, WorkloadFailed, WorkloadSettings
+from distinv.testing.torture.workload import Workload, WorkloadFailed
 from distinv.transport.faulty import Cuts
 from distinv.wire.key_file import new_key
 
@@ -160,7 +160,7 @@ def run_campaign(
         except NotPermitted as reason:
             outcome.skipped = str(reason)
         except _Interrupted as interrupted:
-            outcome.interrupted = interrupted.number
+            outcome.interrupted = interrupted.args[0]
         finally:
             stack.close()
             _keep(outcome, directory)
@@ -168,9 +168,7 @@ def run_campaign(
 
 
 class _Interrupted(Exception):
-    def __init__(self, number: int) -> None:
-        super().__init__(number)
-        self.number = number
+    """A signal, whose number is the only argument, has stopped the campaign."""
 
 
 class _Campaign:
@@ -294,9 +292,13 @@ class _Campaign:
                 cuts=None if settings.namespaces else self._client_cuts,
                 transport=settings.client_transport,
             ),
-            settings.seed,
-            WorkloadSettings(settings.clients, settings.callers, settings.think_us),
-            lambda name: servers.blocking_client(name, transport=settings.client_transport),
+            seed=settings.seed,
+            clients=settings.clients,
+            callers=settings.callers,
+            think_us=settings.think_us,
+            make_blocking_client=lambda name: servers.blocking_client(
+                name, transport=settings.client_transport
+            ),
         )
 
     async def _torture(self, nemesis: Nemesis, log_faults: LogFaults | None) -> None:

@@ -178,14 +178,10 @@ class _Checker:
         elif call.outcome == "accepted" and not answer.get("trimmed"):
             levels = _sorted_rows(map(_LEVEL, result.receipt["levels"]))
             if _sorted_rows(answer.get("levels", ())) != levels:
-                self._report(
-                    "answer", f"the response should have reported the stock levels {levels}", call
-                )
+                self._report_missing(f"the stock levels {levels}", call)
             rows = _sorted_rows(map(_reservation, result.receipt["reservations"]))
             if "reservations" in answer and _sorted_rows(answer["reservations"]) != rows:
-                self._report(
-                    "answer", f"the response should have reported the reservations {rows}", call
-                )
+                self._report_missing(f"the reservations {rows}", call)
         elif call.outcome == "refused":
             self._compare_rejection(call, result.receipt)
 
@@ -196,15 +192,9 @@ class _Checker:
         if answer.get("code") != error["code"]:
             self._report("answer", f"the error code should have been {error['code']}", call)
         elif "shortages" in answer and _sorted_rows(answer["shortages"]) != shortages:
-            self._report(
-                "answer", f"the response should have reported the shortages {shortages}", call
-            )
+            self._report_missing(f"the shortages {shortages}", call)
         elif "current" in answer and answer["current"] != on_hand:
-            self._report(
-                "answer",
-                f"the response should have reported an on-hand quantity of {on_hand}",
-                call,
-            )
+            self._report_missing(f"an on-hand quantity of {on_hand}", call)
 
     def compare_ledger(self) -> None:
         """Check that the ledger contains exactly the entries of the accepted commands."""
@@ -333,9 +323,12 @@ class _Checker:
                 if each["seq"] == self.evidence.last_seq and each["digest"] != digest:
                     text = (
                         f"the stock on {each['name']} differs from the reference model; expected "
-                        "digest "
+                        f"digest {digest}"
                     )
-                    self._report("servers", text + digest, call)
+                    self._report("servers", text, call)
+
+    def _report_missing(self, expected: str, call: Call) -> None:
+        self._report("answer", f"the response should have reported {expected}", call)
 
     def _report(self, kind: str, text: str, *calls: Call) -> None:
         self.problems.append(Problem(kind, text, calls))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 from distinv.testing.torture.privileges import name_of, require_root, run_command, try_command
@@ -31,16 +33,10 @@ class SmallDisk:
         """Use up all remaining space."""
         with self._ballast.open("ab") as file:
             for step_bytes in _STEPS_BYTES:
-                self._grow(file.fileno(), step_bytes)
-
-    def _grow(self, file: int, step_bytes: int) -> None:
-        size = os.fstat(file).st_size
-        while True:
-            try:
-                os.posix_fallocate(file, size, step_bytes)
-            except OSError:
-                return
-            size += step_bytes
+                size = os.fstat(file.fileno()).st_size
+                with suppress(OSError):  # No space is left for a step of this size.
+                    for offset in count(size, step_bytes):
+                        os.posix_fallocate(file.fileno(), offset, step_bytes)
 
     def free(self) -> None:
         """Release the space taken by `fill`."""

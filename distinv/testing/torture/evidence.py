@@ -91,14 +91,8 @@ class Evidence:
 
     @property
     def last_seq(self) -> int:
-        return max(
-            [
-                *self.placed,
-                *self.ledger.rows,
-                *(each.seq for each in self.observations),
-            ],
-            default=0,
-        )
+        observed = [each.seq for each in self.observations]
+        return max([*self.placed, *self.ledger.rows, *observed], default=0)
 
 
 def gather(calls: list[Call]) -> Evidence:
@@ -256,12 +250,11 @@ class _Collector:
     def _report_row(self, seq: int, reference: str, placed: Call | None) -> None:
         report = self.evidence.never.get(reference)
         if report is not None:
-            what = (
-                "lost",
+            text = (
                 f"command {reference} is in the ledger at seq {seq}, but the client was told "
-                "that the command had no effect",
+                "that the command had no effect"
             )
-            self._report(*what, report)
+            self._report("lost", text, report)
         elif placed is not None:
             self._report("twice", f"{reference} appears in the ledger again at seq {seq}", placed)
         else:

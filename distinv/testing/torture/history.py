@@ -18,18 +18,6 @@ from distinv.errors import ConfigError
 Arguments: TypeAlias = dict[str, Any]
 Answer: TypeAlias = dict[str, Any]
 
-COMMANDS = (
-    "put_item",
-    "put_location",
-    "receive",
-    "ship",
-    "adjust",
-    "set_on_hand",
-    "transfer",
-    "open_count",
-    "execute",
-)
-"""Operations that are assigned a seq."""
 
 OUTCOMES = (
     "accepted",  # executed at `seq`
@@ -169,12 +157,15 @@ class _OfCount(_Named):
     count: int
 
 
-_PARTS: dict[str, Any] = {
+_MOVEMENTS: dict[str, Any] = {
     "receive": _Lines,
     "ship": _Order,
     "adjust": _Lines,
     "set_on_hand": _SetOnHand,
     "transfer": _Transfer,
+}
+_PARTS: dict[str, Any] = {
+    **_MOVEMENTS,
     "reverse": _Reverse,
     "reserve": _Reserve,
     "backorder": _Lines,
@@ -210,16 +201,16 @@ class _Resolve(msgspec.Struct):
     key: str
 
 
-_ARGUMENTS: dict[str, Any] = {
+COMMANDS: dict[str, Any] = {
     "put_item": _PutItem,
     "put_location": _PutLocation,
-    "receive": _Lines,
-    "ship": _Order,
-    "adjust": _Lines,
-    "set_on_hand": _SetOnHand,
-    "transfer": _Transfer,
+    **_MOVEMENTS,
     "open_count": _OpenCount,
     "execute": _Execute,
+}
+"""The operations that are assigned a seq, and the schemas of their arguments."""
+_ARGUMENTS: dict[str, Any] = {
+    **COMMANDS,
     "levels": _Levels,
     "ledger": Arguments,
     "resolve": _Resolve,
@@ -272,8 +263,7 @@ def _read_line(line: bytes, where: str) -> Call:
     try:
         _check_arguments(call)
     except msgspec.ValidationError as error:
-        text = f"invalid arguments field: {error}"
-        raise ConfigError(f"{where}: {text}") from None
+        raise ConfigError(f"{where}: invalid arguments field: {error}") from None
     return call
 
 

@@ -8,12 +8,12 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 import anyio
+from attrs import frozen
 
 from distinv.runtime.maintenance.new_log import recover_to_log
 from distinv.runtime.maintenance.recovery import inspect
 from distinv.testing.log_services import LogService
 from distinv.testing.processes import ServerFailed, ServerProcesses
-from distinv.testing.server_process import wait_until
 from distinv.testing.torture.plan import LogKind
 from distinv.testing.torture.recorder import Recorder
 
@@ -22,18 +22,14 @@ _FATAL_ERROR_STATUS = 3
 _LOST = "has lost records that it had acknowledged"
 
 
+@frozen
 class LogFaults:
-    def __init__(
-        self,
-        service: LogService,
-        recorder: Recorder,
-        counts: Counter[str],
-        log: Callable[[str], None],
-    ) -> None:
-        self._service = service
-        self._recorder = recorder
-        self._counts = counts
-        self._log = log
+    """Injects the faults of `LogKind`, and adds them to the nemesis's counts."""
+
+    _service: LogService
+    _recorder: Recorder
+    _counts: Counter[str]
+    _log: Callable[[str], None]
 
     async def run(self, seed: int, kinds: Sequence[LogKind]) -> None:
         """Inject faults until cancelled, waiting for a command to complete before each one."""
@@ -46,7 +42,7 @@ class LogFaults:
         chosen = [kind for kind in actions if kind in kinds]
         while chosen:
             for kind in random.sample(chosen, len(chosen)):
-                await self._wait_for_command()
+                await self._recorder.wait_for_command(_TIMEOUT_S)
                 await anyio.sleep(random.uniform(1, 8))
                 self._log(f"log service fault: {kind}")
                 with anyio.CancelScope(shield=True):  # A half-finished failover cannot be healed.
@@ -55,12 +51,6 @@ class LogFaults:
                     await anyio.sleep(random.uniform(0.5, 6))
                     await service.heal()
                 self._log("the log service has recovered from the fault")
-
-    async def _wait_for_command(self) -> None:
-        before = self._recorder.ordered
-        await wait_until(
-            lambda: self._recorder.ordered > before, _TIMEOUT_S, "no command has completed"
-        )
 
     async def roll_back_and_recover(self, servers: ServerProcesses) -> None:
         """Roll the log back, check that every server stops, and recover to a new log."""

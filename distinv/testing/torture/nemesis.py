@@ -23,7 +23,7 @@ from distinv.testing.torture.disk import SmallDisk
 from distinv.testing.torture.members import Members
 from distinv.testing.torture.network import NetworkFaults
 from distinv.testing.torture.plan import Fault, Kind
-from distinv.testing.torture.recorder import Recorder, now_us
+from distinv.testing.torture.recorder import Recorder
 
 _POLL_S = 0.02
 _DISK_S = 10.0
@@ -53,7 +53,7 @@ class Nemesis:
         recorder: Recorder,
         disk: SmallDisk | None,
         log: Callable[[str], None],
-        strategies: tuple[str, str] = ("bully", "fanout"),
+        strategies: tuple[str, str],
     ) -> None:
         """Set up the fault handlers.
 
@@ -67,7 +67,7 @@ class Nemesis:
         self._log = log
         self._strategies = strategies
         self._members = Members(servers)
-        self._held: dict[str, None] = {}
+        self._held: set[str] = set()
         self._calm = False
         """Whether leader kills are paused so that a voter change can finish."""
         self.counts: Counter[str] = Counter()
@@ -100,7 +100,7 @@ class Nemesis:
             await _sleep_us(fault.wait_us)
             while self._calm:
                 await anyio.sleep(_POLL_S)
-            await self._wait_for_command()
+            await self._recorder.wait_for_command(_READY_S)
             if leader := await self._leader():
                 await self._kill(leader, "the leader", fault)
 
@@ -170,8 +170,7 @@ class Nemesis:
             server.resume()
 
     async def _restart_all(self, fault: Fault) -> None:
-        while self._held:  # Held servers are restarted and released soon.
-            await anyio.sleep(_POLL_S)
+        await self._wait_released(*self._servers)
         with self._hold(*self._servers):
             self._log("kill all servers at once")
             self.counts[Kind.RESTART] += 1
@@ -192,8 +191,7 @@ class Nemesis:
         self.counts[Kind.ROLLING] += 1
         for number in fault.order:
             server = self._servers[number]
-            while server.name in self._held:  # A held server is restarted and released soon.
-                await anyio.sleep(_POLL_S)
+            await self._wait_released(server)
             with self._hold(server):
                 await self._members.restart(server)
 
@@ -252,8 +250,7 @@ class Nemesis:
         server = self._servers[-1]
         if self._disk is None:
             return
-        while server.name in self._held:  # A held server is restarted and released soon.
-            await anyio.sleep(_POLL_S)
+        await self._wait_released(server)
         with self._hold(server):
             self._log(f"fill the disk of {server.name}")
             await anyio.to_thread.run_sync(self._disk.fill)
@@ -394,27 +391,19 @@ class Nemesis:
     def _number(self, server: ServerProcess | None) -> int:
         return 0 if server is None else self._servers.index(server)
 
-    async def _wait_for_command(self) -> None:
-        """Wait until another command completes, which shows that the cluster is available.
-
-        Raise ServerFailed on timeout. The timeout is much longer than any fault.
-        """
-        before = self._recorder.ordered
-        deadline = now_us() + int(_READY_S * 1_000_000)
-        while self._recorder.ordered == before:
-            if now_us() > deadline:
-                raise ServerFailed(f"no command has completed for {_READY_S:.0f} s")
-            await anyio.sleep(0.001)
+    async def _wait_released(self, *servers: ServerProcess) -> None:
+        """Wait until no task holds any of these servers. A held server is restarted soon."""
+        while any(server.name in self._held for server in servers):
+            await anyio.sleep(_POLL_S)
 
     @contextmanager
     def _hold(self, *servers: ServerProcess) -> Iterator[None]:
-        for server in servers:
-            self._held[server.name] = None
+        names = {server.name for server in servers}
+        self._held |= names
         try:
             yield
         finally:
-            for server in servers:
-                self._held.pop(server.name, None)
+            self._held -= names
 
 
 async def _sleep_us(duration_us: int) -> None:

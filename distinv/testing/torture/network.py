@@ -23,11 +23,9 @@ class NetworkFaults(Protocol):
 
     def partition(self, side: Sequence[int]) -> None:
         """Block all traffic between these servers and the other servers."""
-        ...
 
     def isolate(self, server: int) -> None:
         """Block all traffic to and from a server, including that of clients."""
-        ...
 
     def cut_one_way(self, server: int, way: str, other: int) -> None:
         """Block one direction of a server's traffic.
@@ -35,46 +33,36 @@ class NetworkFaults(Protocol):
         `way` is one of `plan.WAYS`. If `way` is "pair", only the traffic to the server `other` is
         blocked.
         """
-        ...
 
     def cut_clients(self, servers: Sequence[int]) -> None:
         """Block traffic from the clients to these servers.
 
         An implementation is allowed to block the opposite direction too.
         """
-        ...
 
     def lose(self, loss: float) -> None:
         """Make all servers drop and delay this fraction of their outgoing datagrams."""
-        ...
 
     def heal(self) -> None:
         """Undo all network faults."""
-        ...
 
 
 class TransportFaults:
     """Network faults that are injected in the transports of the servers and clients."""
 
     def __init__(self, servers: ServerProcesses, clients: Cuts) -> None:
-        """Prepare to inject faults into `servers`. `clients` is used to block the clients'
-        traffic.
-        """
+        """`clients` blocks the traffic of the clients."""
         self._processes = servers
         self._clients = clients
-
-    @property
-    def _servers(self) -> tuple[ServerProcess, ...]:
-        return self._processes.servers
 
     def partition(self, side: Sequence[int]) -> None:
         """Partition the servers into two groups, and block broadcasts from the servers in
         `side`.
         """
-        for number, server in enumerate(self._servers):
+        for number, server in enumerate(self._processes.servers):
             others = [
                 other
-                for index, other in enumerate(self._servers)
+                for index, other in enumerate(self._processes.servers)
                 if (index in side) != (number in side)
             ]
             server.faults.cut(*(_address(other) for other in others))
@@ -82,28 +70,28 @@ class TransportFaults:
                 server.faults.cut_to(self._processes.beacon_address)
 
     def isolate(self, server: int) -> None:
-        self._servers[server].faults.isolate()
+        self._processes.servers[server].faults.isolate()
 
     def cut_one_way(self, server: int, way: str, other: int) -> None:
-        faults = self._servers[server].faults
+        faults = self._processes.servers[server].faults
         if way == "mute":
             faults.cut_to(EVERYBODY)
         elif way == "deaf":
             faults.cut_from(EVERYBODY)
         else:
-            faults.cut_to(_address(self._servers[other]))
+            faults.cut_to(_address(self._processes.servers[other]))
 
     def cut_clients(self, servers: Sequence[int]) -> None:
         for server in servers:
-            self._clients.cut(_address(self._servers[server]))
+            self._clients.cut(_address(self._processes.servers[server]))
 
     def lose(self, loss: float) -> None:
-        for server in self._servers:
+        for server in self._processes.servers:
             server.faults.set(loss=loss, delay=loss, duplicate=loss / 10)
 
     def heal(self) -> None:
         self._clients.heal()
-        for server in self._servers:
+        for server in self._processes.servers:
             server.faults.reset()
 
 

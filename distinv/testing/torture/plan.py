@@ -65,15 +65,26 @@ class LogKind(StrEnum):
 
 ALL = tuple(Kind)
 _USUAL = (
-    *(Kind.PARTITION, Kind.PAUSE, Kind.ISOLATION, Kind.ONE_WAY),
-    *(Kind.PARTITION, Kind.PAUSE, Kind.CLIENTS),
+    Kind.PARTITION,
+    Kind.PAUSE,
+    Kind.ISOLATION,
+    Kind.ONE_WAY,
+    Kind.PARTITION,
+    Kind.PAUSE,
+    Kind.CLIENTS,
 )
 """The common faults. A round consists of all common faults in random order, followed by two rare
 faults.
 """
 _RARE = (
-    *(Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING),
-    *(Kind.DISK_FULL, Kind.RESTART, Kind.KILL, Kind.LOSS, Kind.SWITCH),
+    Kind.DISK_LOST,
+    Kind.LEAVE,
+    Kind.ROLLING,
+    Kind.DISK_FULL,
+    Kind.RESTART,
+    Kind.KILL,
+    Kind.LOSS,
+    Kind.SWITCH,
 )
 _RARE_PER_ROUND = 2
 _UNTIMED = (Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING, Kind.DISK_FULL, Kind.RESTART)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import anyio
+import anyio.to_thread
 from attrs import define, field, frozen
 
+from distinv import sync
 from distinv.api import calls as builders
 from distinv.client.client import InventoryClient
 from distinv.errors import (
@@ -23,10 +26,21 @@ from distinv.errors import (
     Unavailable,
 )
 from distinv.model import Count, Item, Level, Line, Location, Receipt
-from distinv.testing.torture.blocking import InThreads
+from distinv.testing.processes import ServerFailed
 from distinv.testing.torture.history import Answer, Arguments, Call, decoded
 
 _ABANDONED: Answer = {"outcome": "abandoned"}
+
+
+@frozen
+class InThreads:
+    """Has an async method for each method of `client`. A call that has begun is never cancelled."""
+
+    client: sync.InventoryClient
+
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
+        method = getattr(self.client, name)
+        return lambda *args, **kwargs: anyio.to_thread.run_sync(partial(method, *args, **kwargs))
 
 
 @frozen
@@ -56,6 +70,15 @@ class Recorder:
     def stop_clock(self) -> int:
         """Return the longest gap between command responses so far, in microseconds."""
         return max(self.gap_us_max, now_us() - self.ordered_at_us)
+
+    async def wait_for_command(self, timeout: float) -> None:
+        """Wait until another command completes. Raise ServerFailed on timeout."""
+        before = self.ordered
+        with anyio.move_on_after(timeout):
+            while self.ordered == before:
+                await anyio.sleep(0.001)
+            return
+        raise ServerFailed(f"no command has completed for {timeout:.0f} s")
 
     async def command(
         self,
@@ -91,7 +114,7 @@ class Recorder:
             levels = await named.client.levels(keys, timeout=timeout, **given)
             return {"outcome": "value", "levels": _rows(levels)}, levels[0].as_of
 
-        return await self._record(named.name, "levels", arguments, send, None)
+        return await self._record(named.name, "levels", arguments, send)
 
     async def resolve(self, named: NamedClient, key: str, *, timeout: float) -> Call:
         """Look up the outcome of the command with this key."""
@@ -106,7 +129,7 @@ class Recorder:
                 return (answer if found.levels else answer | {"trimmed": True}), seq
             return _failed(found)
 
-        return await self._record(named.name, "resolve", {"key": key}, send, None)
+        return await self._record(named.name, "resolve", {"key": key}, send)
 
     async def ledger(self, named: NamedClient, after: Any, *, timeout: float) -> Call:
         """Read the page of the ledger that follows `after`, in seq order."""
@@ -115,15 +138,20 @@ class Recorder:
             page = await named.client.ledger(after=after, limit=1_000, timeout=timeout)
             entries = [
                 [
-                    *(row.seq, row.sku, row.location, row.delta, row.on_hand_after),
-                    *(row.kind, row.reference or ""),
+                    row.seq,
+                    row.sku,
+                    row.location,
+                    row.delta,
+                    row.on_hand_after,
+                    row.kind,
+                    row.reference or "",
                 ]
                 for row in page
             ]
             return {"outcome": "value", "entries": entries, "next": page.next}, page.as_of
 
         arguments = {"after": after, "limit": 1_000}
-        return await self._record(named.name, "ledger", arguments, send, None)
+        return await self._record(named.name, "ledger", arguments, send)
 
     def note(self, client: str, operation: str, answer: Answer) -> None:
         """Record an observation that did not come from a client call."""
@@ -136,7 +164,7 @@ class Recorder:
         operation: str,
         arguments: Arguments,
         send: Callable[[], Awaitable[tuple[Answer, int | None]]],
-        cancel_after: float | None,
+        cancel_after: float | None = None,
     ) -> Call:
         start, at = now_us(), len(self.calls)
         self.calls.append(Call(name, start, None, operation, arguments, _ABANDONED))

@@ -33,6 +33,7 @@ _FAULTS = {
     LogKind.QUORUM: "log_quorums_lost",
     LogKind.ROLLBACK: "log_rollbacks",
 }
+_TOTALS = ("server_kills", "leader_pauses", "disk_full_stops", "disk_full_survivals", "snapshots")
 _PROBLEM_CALLS = 3
 
 
@@ -83,14 +84,8 @@ def history_report(calls: Sequence[Call], check_result: CheckResult) -> dict[str
 
 def count_faults(counts: Counter[str]) -> dict[str, int]:
     """Return the fault counts under the names that the report uses."""
-    found = {name: counts[kind] for kind, name in _FAULTS.items()}
-    return found | {
-        "server_kills": counts["server_kills"],
-        "leader_pauses": counts["leader_pauses"],
-        "disk_full_stops": counts["disk_full_stops"],
-        "disk_full_survivals": counts["disk_full_survivals"],
-        "snapshots": counts["snapshots"],
-    }
+    by_kind = {name: counts[kind] for kind, name in _FAULTS.items()}
+    return by_kind | {name: counts[name] for name in _TOTALS}
 
 
 def count_calls(calls: Sequence[Call], check_result: CheckResult | None) -> dict[str, Any]:

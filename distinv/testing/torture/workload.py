@@ -12,14 +12,13 @@ from random import Random
 from typing import Any
 
 import anyio
-from attrs import define, field, frozen
+from attrs import define, field
 
 from distinv import sync
 from distinv.client.client import InventoryClient
-from distinv.testing.torture.blocking import InThreads
 from distinv.testing.torture.history import Arguments, Call
 from distinv.testing.torture.orders import Orders
-from distinv.testing.torture.recorder import NamedClient, Recorder
+from distinv.testing.torture.recorder import InThreads, NamedClient, Recorder
 
 SKUS = tuple(f"sku-{number}" for number in range(1, 13))
 SCARCE = SKUS[:4]
@@ -32,18 +31,6 @@ _AUDIT_S = 30.0
 """Timeout for calls while no faults are active. Exceeding it is a failure."""
 
 
-@frozen
-class WorkloadSettings:
-    """Parameters of the workload."""
-
-    clients: int
-    """Number of tills, the clients that live for the whole campaign."""
-    callers: int
-    """Number of concurrent callers per client."""
-    think_us: int
-    """Maximum time that a caller waits before its next call."""
-
-
 @define
 class Workload:
     """Runs all clients of a campaign."""
@@ -51,12 +38,17 @@ class Workload:
     recorder: Recorder
     make_client: Callable[[str], InventoryClient]
     seed: int
-    settings: WorkloadSettings
+    clients: int
+    """Number of tills, the clients that live for the whole campaign."""
+    callers: int
+    """Number of concurrent callers per client."""
+    think_us: int
+    """Maximum time that a caller waits before its next call."""
     make_blocking_client: Callable[[str], sync.InventoryClient] | None = None
     closing: bool = False
     orders: Orders = field(factory=lambda: Orders(SKUS[3:5], LOCATIONS))
     """Draws the orders and stocktakes, for one scarce and one plentiful SKU."""
-    _settled: dict[str, None] = field(factory=dict)
+    settled: set[str] = field(factory=set)
     """Idempotency keys of the commands whose outcome is known. The final check skips these keys."""
     _references: int = 0
 
@@ -82,11 +74,11 @@ class Workload:
         async with AsyncExitStack() as stack:
             tills = [
                 await stack.enter_async_context(self._client(f"till-{number}"))
-                for number in range(1, self.settings.clients + 1)
+                for number in range(1, self.clients + 1)
             ]
             async with anyio.create_task_group() as group:
                 for named in tills:
-                    for number in range(self.settings.callers):
+                    for number in range(self.callers):
                         group.start_soon(_Caller(self, tills, named, number).run)
                 for named in self._blocking_callers(stack):
                     group.start_soon(_Caller(self, tills, named, 0).run)
@@ -107,10 +99,6 @@ class Workload:
     def next_reference(self) -> str:
         self._references += 1
         return f"R{self._references}"
-
-    def settled(self, key: str) -> None:
-        """Record that the outcome of the command with this key is known."""
-        self._settled[key] = None
 
     @asynccontextmanager
     async def _client(self, name: str) -> AsyncIterator[NamedClient]:
@@ -142,7 +130,9 @@ class Workload:
             name = f"customer-{number}"
             async with self._client(name) as named:
                 await self.recorder.command(
-                    *(named, operation, arguments),
+                    named,
+                    operation,
+                    arguments,
                     timeout=_TIMEOUT_S,
                     cancel_after=random.uniform(0.0, 0.08),
                 )
@@ -154,7 +144,7 @@ class Workload:
             async with self._client(f"{name}.{life}") as named:
                 call = await self.recorder.command(named, operation, arguments, timeout=4.0)
             if call.outcome in ("accepted", "refused"):
-                self.settled(call.key)
+                self.settled.add(call.key)
                 return
 
     # --- final reads ----------------------------------------------------------------------------
@@ -186,7 +176,7 @@ class Workload:
             for call in self.recorder.calls
             if call.is_command and call.outcome in ("unknown", "abandoned")
         }
-        return [key for key in keys if key and key not in self._settled]
+        return [key for key in keys if key and key not in self.settled]
 
 
 class WorkloadFailed(Exception):
@@ -209,7 +199,7 @@ class _Caller:
         """The highest seq that this caller has seen."""
 
     async def run(self) -> None:
-        think_us = self._workload.settings.think_us
+        think_us = self._workload.think_us
         while not self._workload.closing:
             await anyio.sleep(self._random.randrange(think_us + 1) / 1_000_000)
             if self._random.random() < 0.2:
@@ -256,7 +246,7 @@ class _Caller:
         named = self._client if chance < 0.75 else self._random.choice(self._tills)
         call = await self._workload.recorder.resolve(named, key, timeout=_TIMEOUT_S)
         if call.outcome in ("accepted", "refused", "none"):
-            self._workload.settled(key)
+            self._workload.settled.add(key)
 
     def _learn(self, call: Call) -> None:
         self._seq = max(self._seq, call.seq or 0)
