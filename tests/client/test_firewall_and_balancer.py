@@ -16,8 +16,8 @@ import pytest
 from distinv import InventoryClient, Unavailable, new_key
 from distinv.testing.processes import ServerProcesses
 from distinv.testing.server_process import wait_until
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.privileges import NotPermitted
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.privileges import NotPermitted
 
 MANUAL = Path(__file__).parents[2] / "docs" / "run/deployment.md"
 NFT = shutil.which("nft") or shutil.which("nft", path="/usr/sbin")

@@ -29,9 +29,9 @@ from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_sizes
-from distinv.testing.fuzzing.inbox import Insider
 from distinv.testing.fuzzing.registry import TARGETS
-from distinv.testing.fuzzing.snapshots import forged, head_of, opened, sample_store
+from distinv.testing.fuzzing.targets.inbox import Insider
+from distinv.testing.fuzzing.targets.snapshots import forged, head_of, opened, sample_store
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.batch import ClusterSettings, encode_batch

@@ -15,7 +15,7 @@ from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.parsing import json_cells, workbook
 from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
-from distinv.testing.fuzzing.workbooks import FORMATS, packed
+from distinv.testing.fuzzing.inputs.workbooks import FORMATS, packed
 
 
 @pytest.fixture(autouse=True)

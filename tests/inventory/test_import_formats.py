@@ -13,7 +13,7 @@ import openpyxl
 import pytest
 
 from distinv import AnswerNeeded, InventoryStore, Layout
-from distinv.testing.fuzzing.workbooks import packed
+from distinv.testing.fuzzing.inputs.workbooks import packed
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from distinv.files.parsing import workbook
 from distinv.files.reading.cell_formats import NumberFormat
 from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
-from distinv.testing.fuzzing import files
-from distinv.testing.fuzzing.workbooks import FORMATS, TABLE, ods, packed, xlsx
+from distinv.testing.fuzzing.inputs.workbooks import FORMATS, TABLE, ods, packed, xlsx
+from distinv.testing.fuzzing.targets import files
 
 HEAD = "sku,on_hand\n"
 LONG = 100_000

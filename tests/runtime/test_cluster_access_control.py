@@ -28,8 +28,8 @@ from distinv.credentials import Credential, make_claims, write_credential
 from distinv.errors import ConfigError, DistinvError, IdentityInUse
 from distinv.runtime.maintenance.recovery import recover
 from distinv.testing.processes import ServerProcesses
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.privileges import NotPermitted
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.privileges import NotPermitted
 from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_credential
 

@@ -25,8 +25,8 @@ from distinv.config import Network
 from distinv.multicast.group import GroupMulticast
 from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.privileges import NotPermitted
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.privileges import NotPermitted
 from distinv.transport.addresses import group_of
 from distinv.transport.api import Address, TransportContext
 from distinv.transport.memory import MemoryNetwork, MemoryTransport

@@ -13,8 +13,8 @@ from sweeps import sweep
 
 from distinv import Cluster, InventoryClient, new_key
 from distinv.testing.processes import Place, ServerProcesses
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.privileges import NotPermitted, run_command
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.privileges import NotPermitted, run_command
 from distinv.transport.sockets import can_bind
 
 pytestmark = pytest.mark.skipif(not can_bind("::1"), reason="needs IPv6")

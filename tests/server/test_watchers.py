@@ -12,7 +12,7 @@ from distinv.entry import Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Progress
 from distinv.server.clients.watchers import Watchers
-from distinv.testing.fuzzing.snapshots import head_of, sample_store
+from distinv.testing.fuzzing.targets.snapshots import head_of, sample_store
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch, session_id
 from distinv.wire.messages import Query
 

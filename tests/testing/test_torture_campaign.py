@@ -16,13 +16,13 @@ import pytest
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.torture import privileges
 from distinv.testing.torture.campaign import Outcome, Settings, run_campaign
 from distinv.testing.torture.checker import check
-from distinv.testing.torture.disk import SmallDisk
+from distinv.testing.torture.faults import privileges
+from distinv.testing.torture.faults.disk import SmallDisk
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.privileges import NotPermitted
 from distinv.testing.torture.history import read_history, write_history
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.privileges import NotPermitted
 from distinv.testing.torture.report import campaign_report, describe_campaign
 
 

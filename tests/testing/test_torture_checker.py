@@ -13,8 +13,8 @@ import pytest
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.testing.torture.checker import check
+from distinv.testing.torture.clients.recorder import _failed
 from distinv.testing.torture.history import Call, read_history, write_history
-from distinv.testing.torture.recorder import _failed
 
 History = list[Call]
 

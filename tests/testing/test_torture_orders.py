@@ -12,9 +12,9 @@ import pytest
 from distinv.errors import ConfigError
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.torture.checker import check
+from distinv.testing.torture.clients.recorder import NamedClient, Recorder
+from distinv.testing.torture.clients.workload import Workload
 from distinv.testing.torture.history import Call, read_history, write_history
-from distinv.testing.torture.recorder import NamedClient, Recorder
-from distinv.testing.torture.workload import Workload
 
 
 async def record() -> list[Call]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from itertools import islice
 
-from distinv.testing.torture import plan
-from distinv.testing.torture.plan import Kind, leader_kills, other_faults
+from distinv.testing.torture.faults import plan
+from distinv.testing.torture.faults.plan import Kind, leader_kills, other_faults
 
 
 def test_torture_schedule_is_deterministic_for_a_seed() -> None:

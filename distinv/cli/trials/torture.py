@@ -196,7 +196,7 @@ def _settings(options: argparse.Namespace) -> Settings:
     from attrs import evolve
 
     from distinv.testing.torture.campaign import Settings
-    from distinv.testing.torture.plan import Kind, LogKind
+    from distinv.testing.torture.faults.plan import Kind, LogKind
 
     faults = _faults(options.faults, [*Kind, *(LogKind if options.log else ())])
     settings = Settings(

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from distinv.testing.fuzzing.campaign import counted
-from distinv.testing.fuzzing.mutation import Mutator
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.registry import chosen
 from distinv.testing.fuzzing.target import Fuzz, Target
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from distinv.errors import ConfigError
-from distinv.testing.fuzzing import (
+from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.targets import (
     client,
     connections,
     decoders,
@@ -15,7 +16,6 @@ from distinv.testing.fuzzing import (
     snapshots,
     stores,
 )
-from distinv.testing.fuzzing.target import Target
 
 TARGETS: dict[str, Target] = {
     target.name: target

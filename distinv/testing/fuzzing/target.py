@@ -13,7 +13,7 @@ from random import Random
 
 from attrs import Factory, frozen
 
-from distinv.testing.fuzzing.mutation import Mutator
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 
 
 class Fuzz(ABC):

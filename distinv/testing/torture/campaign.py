@@ -30,21 +30,21 @@ from distinv.errors import ConfigError
 from distinv.plugins.manager import Plugins
 from distinv.testing.log_services import LogService, log_service
 from distinv.testing.processes import ServerFailed, ServerProcesses
-from distinv.testing.torture import plan
 from distinv.testing.torture.campaign_server import program_with
 from distinv.testing.torture.checker import CheckResult, check
-from distinv.testing.torture.disk import SmallDisk
+from distinv.testing.torture.clients.recorder import Recorder
+from distinv.testing.torture.clients.workload import Workload, WorkloadFailed
 from distinv.testing.torture.evidence import Problem
+from distinv.testing.torture.faults import plan
+from distinv.testing.torture.faults.disk import SmallDisk
+from distinv.testing.torture.faults.log_faults import LogFaults
+from distinv.testing.torture.faults.namespaces import Namespaces
+from distinv.testing.torture.faults.nemesis import Nemesis
+from distinv.testing.torture.faults.network import NetworkFaults, TransportFaults
+from distinv.testing.torture.faults.plan import Kind, LogKind
+from distinv.testing.torture.faults.privileges import NotPermitted, remove_leftovers
 from distinv.testing.torture.history import Call, write_history
-from distinv.testing.torture.log_faults import LogFaults
-from distinv.testing.torture.namespaces import Namespaces
-from distinv.testing.torture.nemesis import Nemesis
-from distinv.testing.torture.network import NetworkFaults, TransportFaults
-from distinv.testing.torture.plan import Kind, LogKind
-from distinv.testing.torture.privileges import NotPermitted, remove_leftovers
-from distinv.testing.torture.recorder import Recorder
 from distinv.testing.torture.sockets import count_sockets
-from distinv.testing.torture.workload import Workload, WorkloadFailed
 from distinv.transport.faulty import Cuts
 from distinv.wire.key_file import new_key
 

@@ -11,8 +11,8 @@ from msgspec.structs import asdict
 from distinv.testing.torture.campaign import Outcome
 from distinv.testing.torture.checker import CheckResult
 from distinv.testing.torture.evidence import Problem
+from distinv.testing.torture.faults.plan import Kind, LogKind
 from distinv.testing.torture.history import Call
-from distinv.testing.torture.plan import Kind, LogKind
 
 _FAULTS = {
     Kind.LEADER_KILL: "leader_kills",

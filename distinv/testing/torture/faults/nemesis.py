@@ -19,11 +19,11 @@ from distinv.entry import NodeId
 from distinv.errors import OutcomeUnknown, Unavailable
 from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcesses
 from distinv.testing.server_process import wait_until
-from distinv.testing.torture.disk import SmallDisk
-from distinv.testing.torture.members import Members
-from distinv.testing.torture.network import NetworkFaults
-from distinv.testing.torture.plan import Fault, Kind
-from distinv.testing.torture.recorder import Recorder
+from distinv.testing.torture.clients.recorder import Recorder
+from distinv.testing.torture.faults.disk import SmallDisk
+from distinv.testing.torture.faults.members import Members
+from distinv.testing.torture.faults.network import NetworkFaults
+from distinv.testing.torture.faults.plan import Fault, Kind
 
 _POLL_S = 0.02
 _DISK_S = 10.0

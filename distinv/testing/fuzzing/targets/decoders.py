@@ -30,9 +30,9 @@ from distinv.multicast.frames import (
 )
 from distinv.multicast.group import group
 from distinv.testing.conformance.multicast_harness import MulticastHarness
-from distinv.testing.fuzzing.corpus import captured, captured_seal, sample_queries, work
 from distinv.testing.fuzzing.fixtures import tight
-from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
+from distinv.testing.fuzzing.inputs.corpus import captured, captured_seal, sample_queries, work
+from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
 from distinv.testing.fuzzing.target import Decoding, Fuzz, Target
 from distinv.wire import frame
 from distinv.wire.codec import decode_untrusted, encode

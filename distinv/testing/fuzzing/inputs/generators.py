@@ -16,7 +16,7 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 from attrs import define, field
 
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, Position, make_entry
-from distinv.testing.fuzzing.mutation import EDGES
+from distinv.testing.fuzzing.inputs.mutation import EDGES
 from distinv.wire.messages import Message
 
 KINDS: tuple[type, ...] = get_args(Message)

@@ -9,8 +9,8 @@ from attrs import evolve
 from distinv import config
 from distinv.entry import ClusterId, NodeId
 from distinv.testing.fuzzing.bounds import endpoint_bounds, endpoint_sizes
-from distinv.testing.fuzzing.corpus import captured
-from distinv.testing.fuzzing.mutation import EDGES, Mutator
+from distinv.testing.fuzzing.inputs.corpus import captured
+from distinv.testing.fuzzing.inputs.mutation import EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Endpoint

@@ -43,15 +43,15 @@ from distinv.inventory.database.scrub import (
 )
 from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import ReservationRow
-from distinv.testing.fuzzing.corpus import (
+from distinv.testing.fuzzing.fixtures import tight
+from distinv.testing.fuzzing.inputs.corpus import (
     is_premature,
     protocol_for,
     sample_queries,
     switch_to,
     work,
 )
-from distinv.testing.fuzzing.fixtures import tight
-from distinv.testing.fuzzing.mutation import Mutator
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import CLUSTER
 from distinv.testing.virtual_network import EPOCH_US

@@ -16,9 +16,9 @@ from attrs import define, field
 
 from distinv import sync
 from distinv.client.client import InventoryClient
+from distinv.testing.torture.clients.orders import Orders
+from distinv.testing.torture.clients.recorder import InThreads, NamedClient, Recorder
 from distinv.testing.torture.history import Arguments, Call
-from distinv.testing.torture.orders import Orders
-from distinv.testing.torture.recorder import InThreads, NamedClient, Recorder
 
 SKUS = tuple(f"sku-{number}" for number in range(1, 13))
 SCARCE = SKUS[:4]

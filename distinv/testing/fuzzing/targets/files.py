@@ -16,8 +16,8 @@ from typing import Any
 from distinv.api.json_values import plain
 from distinv.errors import InvalidRequest
 from distinv.frontend.store import InventoryStore
-from distinv.testing.fuzzing import workbooks
-from distinv.testing.fuzzing.mutation import BYTES_MAX, EDGES, Mutator
+from distinv.testing.fuzzing.inputs import workbooks
+from distinv.testing.fuzzing.inputs.mutation import BYTES_MAX, EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 
 CPU_SECONDS = 2

@@ -14,8 +14,8 @@ from distinv.runtime.maintenance.new_log import recover_to_log
 from distinv.runtime.maintenance.recovery import inspect
 from distinv.testing.log_services import LogService
 from distinv.testing.processes import ServerFailed, ServerProcesses
-from distinv.testing.torture.plan import LogKind
-from distinv.testing.torture.recorder import Recorder
+from distinv.testing.torture.clients.recorder import Recorder
+from distinv.testing.torture.faults.plan import LogKind
 
 _TIMEOUT_S = 60.0
 _FATAL_ERROR_STATUS = 3

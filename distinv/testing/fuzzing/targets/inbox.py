@@ -21,12 +21,12 @@ from distinv.credentials import make_claims
 from distinv.entry import ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Voter, VoterSet, encode_voters
 from distinv.errors import UpgradeNeeded
 from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.corpus import Corpus, captured
 from distinv.testing.fuzzing.fixtures import Intruder, start_cluster, start_server, tight_network
-from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
-from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.snapshots import fabricated_snapshot
+from distinv.testing.fuzzing.inputs.corpus import Corpus, captured
+from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
+from distinv.testing.fuzzing.targets.snapshots import fabricated_snapshot
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import encode

@@ -35,8 +35,8 @@ from distinv.storage.format import (
 )
 from distinv.storage.journal import Journal
 from distinv.storage.scan import scan
-from distinv.testing.fuzzing.corpus import voter_payloads
-from distinv.testing.fuzzing.mutation import Mutator
+from distinv.testing.fuzzing.inputs.corpus import voter_payloads
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 
 _SEGMENT_BYTES = 4_096

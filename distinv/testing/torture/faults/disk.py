@@ -8,7 +8,12 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from distinv.testing.torture.privileges import name_of, require_root, run_command, try_command
+from distinv.testing.torture.faults.privileges import (
+    name_of,
+    require_root,
+    run_command,
+    try_command,
+)
 
 _STEPS_BYTES = (1 << 20, 1 << 16, 1 << 12)
 

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from distinv.config import Network
 from distinv.testing.processes import Place
-from distinv.testing.torture.privileges import (
+from distinv.testing.torture.faults.privileges import (
     NotPermitted,
     name_of,
     remove_leftovers,

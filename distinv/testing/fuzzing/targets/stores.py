@@ -25,7 +25,8 @@ from distinv.inventory.protocol.commands import (
     is_from_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.testing.fuzzing.corpus import (
+from distinv.testing.fuzzing.fixtures import tight
+from distinv.testing.fuzzing.inputs.corpus import (
     captured,
     is_premature,
     protocol_for,
@@ -33,7 +34,6 @@ from distinv.testing.fuzzing.corpus import (
     voter_payloads,
     work,
 )
-from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (

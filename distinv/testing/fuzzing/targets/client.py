@@ -9,12 +9,12 @@ from distinv.api import calls
 from distinv.entry import Ballot
 from distinv.errors import DistinvError
 from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.corpus import captured, sample_queries, work
 from distinv.testing.fuzzing.fixtures import Intruder, tight_network
-from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
-from distinv.testing.fuzzing.inbox import INBOX, TURN_EVERY
-from distinv.testing.fuzzing.mutation import Mutator
+from distinv.testing.fuzzing.inputs.corpus import captured, sample_queries, work
+from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
+from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
+from distinv.testing.fuzzing.targets.inbox import INBOX, TURN_EVERY
 from distinv.testing.virtual_hosts import Client
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_unordered

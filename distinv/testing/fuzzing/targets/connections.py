@@ -9,8 +9,8 @@ from typing import cast
 
 import anyio
 
-from distinv.testing.fuzzing.corpus import captured
-from distinv.testing.fuzzing.mutation import BYTES_MAX, Mutator
+from distinv.testing.fuzzing.inputs.corpus import captured
+from distinv.testing.fuzzing.inputs.mutation import BYTES_MAX, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Datagram
 from distinv.transport.tcp_connection import MAGIC, READ_BYTES, Connection, Shared, TcpStats

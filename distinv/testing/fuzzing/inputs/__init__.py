@@ -1,0 +1,1 @@
+"""Valid sample inputs, and ways to mutate them."""

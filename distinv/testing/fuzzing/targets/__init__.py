@@ -1,0 +1,1 @@
+"""The fuzz targets, with one module for each kind of input."""

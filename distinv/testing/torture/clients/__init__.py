@@ -1,0 +1,1 @@
+"""The clients of a campaign, and the recording of their calls."""
