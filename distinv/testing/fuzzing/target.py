@@ -53,9 +53,7 @@ class Target:
     stateful: bool = False
     """Whether the target is stateful, in which case a reproducer needs all earlier inputs."""
     cost: int = 1
-    """Relative cost of one input. In a run of all targets, costlier targets get proportionally
-    fewer inputs.
-    """
+    """Relative cost of one input. A run of all targets divides the number of inputs by it."""
 
 
 class Decoding(Fuzz):

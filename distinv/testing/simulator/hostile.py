@@ -15,9 +15,7 @@ from distinv.entry import Ballot, NodeId
 
 
 class _Hostile:
-    """Base class of the misbehaving elections. `act` runs on every event and at least every 10
-    ms.
-    """
+    """An election whose `act` runs on every event and at least every 10 ms."""
 
     def __init__(self, context: ElectionContext) -> None:
         self.context = context

@@ -135,9 +135,10 @@ def retry_applied_twice() -> Iterator[None]:
             state.results_bytes -= len(state.results.pop(number))
         return original(table, session, number, lowest, stamp, now_us)
 
-    with ExitStack() as stack:
-        stack.enter_context(_replaced(SessionTable, "admit", admit))
-        stack.enter_context(_replaced(StateMachine, "last_number", lambda machine, session: None))
+    with (
+        _replaced(SessionTable, "admit", admit),
+        _replaced(StateMachine, "last_number", lambda machine, session: None),
+    ):
         yield
 
 
@@ -184,9 +185,7 @@ def old_set_forgotten() -> AbstractContextManager[None]:
 
 @_bug("dismissed-too-early", exposed_by="leavers-switched-off")
 def released_too_early() -> AbstractContextManager[None]:
-    """A server that leaves the cluster stops too early, before the followers know that its removal
-    is committed.
-    """
+    """A leaving server stops before the followers know that its removal is committed."""
 
     def is_known(changes: Reconfiguration) -> bool:
         return changes._node.commit >= changes._node.log.voter_indexes[-1]

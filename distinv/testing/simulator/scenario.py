@@ -73,9 +73,7 @@ class Schedule:
     script: Callable[[Scenario], Script]
     servers: int
     late: tuple[int, ...]
-    """The servers that the script starts itself. All other servers already form a cluster when the
-    run begins.
-    """
+    """The servers that the script starts itself. The others already form a cluster."""
     settings: tuple[str, ...] = ()
     """The `name=value` settings of the plan that the script needs."""
 
@@ -218,9 +216,7 @@ class Scenario:
         return call
 
     def copy_one(self) -> Generator[Until, None, tuple[SimServer, SimServer]]:
-        """Wait until a random server has applied some entries, then copy it. Return both
-        servers.
-        """
+        """Wait until a random server has applied entries, then return it and a copy of it."""
         original = self.random.choice(self.servers)
         yield self.until("the server has applied some log entries", lambda: original.applied > 2)
         yield self.sleep(self.random.randrange(300 * MS))
@@ -258,17 +254,13 @@ class Scenario:
         return next((each for each in self.servers if each.alive and each.node_id == home), None)
 
     def forwarded(self, server: SimServer) -> set[Key]:
-        """Return the commands that the server has forwarded to its leader and is still waiting
-        for.
-        """
+        """Return the unanswered commands that the server has forwarded to its leader."""
         return (
             set() if server.engine is None else set(server.engine.client_handler._forwarder.waiting)
         )
 
     def durable_promise(self, server: SimServer) -> Ballot:
-        """Return the ballot that the server has promised, or `NO_BALLOT` if the promise is not on
-        disk yet.
-        """
+        """Return the server's promised ballot, or `NO_BALLOT` if it is not on disk yet."""
         node = self.node(server)
         durable = node.promise_write_id <= node.durability.durable_write_id
         return node.promised if durable else NO_BALLOT

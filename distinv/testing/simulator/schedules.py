@@ -6,7 +6,7 @@ not rename the functions or their `stage` parameter.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING
 
 from distinv._util.deprecation import deprecated_aliases
@@ -14,7 +14,7 @@ from distinv.testing.simulator.cluster.settings import MS
 from distinv.testing.simulator.cluster.world import FOREVER_US
 from distinv.testing.simulator.faults.generator import draw_switch
 from distinv.testing.simulator.faults.kinds import Trap
-from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
+from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script, Until
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
@@ -37,6 +37,21 @@ def _schedule(
         return script
 
     return keep
+
+
+def _three_voters(stage: Scenario) -> Until:
+    what = "all servers agree that there are three voters"
+    return stage.until(what, lambda: stage.agrees(stage.servers, 3))
+
+
+def _voter_change(stage: Scenario) -> Generator[Until, None, SimServer]:
+    """Wait until a leader has appended a voter change, and return the current leader."""
+    yield stage.until(
+        "the voter change is appended",
+        lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
+    )
+    assert stage.leader is not None
+    return stage.leader
 
 
 @_schedule("unsynced-change", servers=3, late=(1, 2))
@@ -82,9 +97,7 @@ def unsynced_change(stage: Scenario) -> Script:
     yield stage.sleep(stage.random.randrange(500 * MS))
     stage.join()
     yield Heal(tuple(stage.servers))
-    yield stage.until(
-        "all servers agree that there are three voters", lambda: stage.agrees(stage.servers, 3)
-    )
+    yield _three_voters(stage)
 
 
 @_schedule("swap-and-election", servers=4)
@@ -132,9 +145,7 @@ def swap_and_election(stage: Scenario) -> Script:
     yield stage.sleep(stage.random.randrange(1_000 * MS))
     stage.join()
     yield Heal(tuple(stage.servers))
-    yield stage.until(
-        "all servers agree that there are three voters", lambda: stage.agrees(stage.servers, 3)
-    )
+    yield _three_voters(stage)
 
 
 @_schedule("leavers-switched-off", servers=5)
@@ -149,12 +160,7 @@ def leavers_switched_off(stage: Scenario) -> Script:
     leaver = stage.random.choice([each for each in stage.servers if each is not leader])
     yield stage.until("the server that will leave the cluster is running", lambda: leaver.engine)
     leaver.leave()
-    yield stage.until(
-        "the voter change is appended",
-        lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
-    )
-    assert stage.leader is not None
-    leader = stage.leader
+    leader = yield from _voter_change(stage)
     change = stage.node(leader).voters_index
     staying = [each for each in stage.voters(leader) if each is not leader]
     stage.assume(
@@ -228,12 +234,7 @@ def promoted_unaware(stage: Scenario) -> Script:
     yield from stage.wait_for_leader()
     for server in newcomers:
         stage.cluster.start(server)
-    yield stage.until(
-        "the voter change is appended",
-        lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
-    )
-    assert stage.leader is not None
-    leader = stage.leader
+    leader = yield from _voter_change(stage)
     change = stage.node(leader).voters_index
     stage.assume(len(stage.voters(leader)) == 5, "the new voter set has five members")
     others = [each for each in stage.servers if each not in (leader, *newcomers)]

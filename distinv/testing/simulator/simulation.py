@@ -34,9 +34,7 @@ from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Overdue, Scenario, Schedule, SituationMissed
 
 TARGET_TIMEOUT_US = 600_000
-"""How long a fault is postponed if its target does not exist yet. An election takes about this
-long.
-"""
+"""Time for which a fault waits for its target to exist. An election takes about this long."""
 TARGET_POLL_US = 50_000
 
 

@@ -50,9 +50,7 @@ from distinv.wire.key_file import new_key
 
 _DISK_BYTES = 128 << 20
 _DISK_BYTES_PER_S = 1 << 20
-"""Disk space to allocate per second of run time. The amount is generous, so that the disk never
-fills by accident.
-"""
+"""Disk space per second of run time, generous enough that the disk never fills by accident."""
 _QUIET_S = 1.0
 """Time for which clients keep running after all faults have healed."""
 _UNHANDLED = re.compile("(Exception in callback|exception was never retrieved).*")

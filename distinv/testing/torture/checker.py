@@ -293,9 +293,7 @@ class _Checker:
                 last[call.client] = (seq, call)
 
     def check_gaps(self) -> None:
-        """Check for gaps in the seqs. Each command with an unknown outcome may explain one missing
-        seq.
-        """
+        """Check that no more seqs are missing than commands have an unknown outcome."""
         placed, last = self.evidence.placed, self.evidence.last_seq
         holes = [seq for seq in range(1, last + 1) if seq not in placed]
         unplaced = self.evidence.unplaced

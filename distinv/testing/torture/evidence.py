@@ -72,9 +72,7 @@ class Ledger:
 
 @define
 class Evidence:
-    """The facts extracted from a history, and any contradictions that are evident without replaying
-    it.
-    """
+    """The facts in a history, and the contradictions that are evident without a replay."""
 
     calls: list[Call]
     placed: dict[int, Placement] = field(factory=dict)
@@ -230,9 +228,7 @@ class _Collector:
     # --- the ledger -----------------------------------------------------------------------------
 
     def _fill(self) -> None:
-        """Look up commands with an unknown outcome in the ledger, and record the seq of each one
-        found.
-        """
+        """Find the seqs of commands with an unknown outcome in the ledger."""
         ledger, placed = self.evidence.ledger, self.evidence.placed
         by_reference = {each.call.reference: each.call for each in placed.values()}
         for seq, reference in sorted(ledger.references.items()):

@@ -32,9 +32,7 @@ class Pool:
     positions: list[Position] = field(factory=lambda: [ORIGIN])
     texts: list[str] = field(factory=lambda: ["shop", "bully", "server-1", "no_leader"])
     bodies: list[bytes] = field(factory=lambda: [b""])
-    """Sample values for message fields of type bytes: encoded commands, queries, results and
-    messages.
-    """
+    """Values for fields of type bytes: encoded commands, queries, results and messages."""
     payloads: list[bytes] = field(factory=lambda: [b""])
     """Log entry payloads."""
     named: dict[str, list[Any]] = field(factory=dict)

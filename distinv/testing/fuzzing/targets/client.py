@@ -16,31 +16,20 @@ from distinv.testing.fuzzing.inputs.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.fuzzing.targets.inbox import INBOX, TURN_EVERY
 from distinv.testing.virtual_hosts import Client
+from distinv.wire import messages
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_unordered
-from distinv.wire.messages import (
-    Answer,
-    Beacon,
-    Pong,
-    QueryFailed,
-    Replies,
-    Reply,
-    RequestNotAppended,
-    Servers,
-    SessionEnded,
-    SessionOpened,
-)
 
 _TO_CLIENTS = (
-    Reply,
-    Replies,
-    Answer,
-    RequestNotAppended,
-    QueryFailed,
-    SessionOpened,
-    SessionEnded,
-    Servers,
-    Pong,
+    messages.Reply,
+    messages.Replies,
+    messages.Answer,
+    messages.RequestNotAppended,
+    messages.QueryFailed,
+    messages.SessionOpened,
+    messages.SessionEnded,
+    messages.Servers,
+    messages.Pong,
 )
 _LONG_PAUSE_US = 900_000
 """A pause that is long enough for the client to give up on an unresponsive server."""
@@ -73,7 +62,7 @@ class HostileServers(Fuzz):
         for server in self._servers:
             server.endpoint.cluster_id = self.client.endpoint.cluster_id
             ballot, address = Ballot(1, first.id), first.address
-            beacon = Beacon("shop", 7, "hostile", first.id, address, ballot, 1, 3, ())
+            beacon = messages.Beacon("shop", 7, "hostile", first.id, address, ballot, 1, 3, ())
             chunk = encode_unordered(encode(beacon))
             self.net.send(server.address, self.client.address, server.forge(0, chunk))
         self.net.run(5_000)

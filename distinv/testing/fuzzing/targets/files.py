@@ -89,9 +89,7 @@ class Files(Fuzz):
         return workbooks.packed(parts | {name: self._mutated(parts[name])})
 
     def _mutated(self, data: bytes) -> bytes:
-        """Mutate random bytes, or edit the text by inserting tokens or replacing words with
-        tokens.
-        """
+        """Mutate random bytes, or insert tokens into the text or in place of its words."""
         mutator = self._mutator
         if mutator.below(4) == 0:
             return mutator.mutate_bytes(data)

@@ -233,9 +233,7 @@ class Outsider(ServerFuzz):
 # --- with the key -------------------------------------------------------------------------------
 
 _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
-"""The kinds of input for `Insider`. The first byte of an input selects the kind, and the second
-byte selects the sender.
-"""
+"""Input kinds, selected by an input's first byte. The second byte selects the sender."""
 
 _CLIENT_MESSAGES = (OpenSession, Request, Requests, Query, StatusRequest, EndSession, Ping)
 _SNAPSHOT_MESSAGES = (SnapshotNeeded, SnapshotPull, SnapshotPart)

@@ -217,9 +217,7 @@ class Links(Fuzz):
             self._handshake()
 
     def check(self) -> None:
-        """Assert that the endpoint respects its size limits and still serves a well-behaved
-        peer.
-        """
+        """Assert that the endpoint is within its limits and still serves a well-behaved peer."""
         sizes = endpoint_sizes(self._victim)
         for name, bound in endpoint_bounds(self._limits).items():
             assert sizes[name] <= bound, f"{name}: size {sizes[name]} exceeds the limit {bound}"

@@ -82,9 +82,7 @@ class History:
         self.observed: HistoryPosition = (0, 0)
         """The latest history position that any client has observed."""
         self._seqs_of: dict[str, list[tuple[int, int]]] = {}
-        """Each client's completed commands, as (submission number, seq) pairs in ascending
-        order.
-        """
+        """The sorted (submission number, seq) pairs of each client's completed commands."""
         self._digests: dict[int, str] = {}
         self._reported_failed: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple

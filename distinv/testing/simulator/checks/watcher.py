@@ -27,9 +27,7 @@ class SimWatch:
         self._random = random
         self._watch = Watch()
         self._next = 0
-        """The next change that the watch must receive, as an index into the model's list of
-        changes.
-        """
+        """Index in the model's changes of the next one that the watch must receive."""
         self._saved: list[tuple[str, int]] = []
         """The resume tokens that the client has saved, as (token, index) pairs.
 
@@ -40,9 +38,7 @@ class SimWatch:
         """Tokens of changes that a restore has undone."""
         self._restored = False
         self._must_fail = False
-        """Whether the watch must fail, because a restore has undone changes that it already
-        received.
-        """
+        """Whether a restore has undone changes that the watch has already received."""
 
     def on_restore(self) -> None:
         """Record which resume tokens became invalid when the cluster was restored from a backup."""

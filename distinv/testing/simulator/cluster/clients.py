@@ -69,9 +69,7 @@ class SimClient(Process):
         self._random = Random(f"work {number} {world.seed} {world.plan.stream}")
         self._calls: dict[int, CommandCall | _QueryCall | SwitchCall] = {}
         self._commands: dict[int, PendingCommand] = {}
-        """The session's `PendingCommand` for each write in progress. It provides the command
-        number.
-        """
+        """The writes in progress, which provide their command numbers."""
         timeout_us = Random(f"patience {world.seed}").choice(_TIMEOUTS_US)
         self._mismatched_at: int | None = None
         self._deadline_us = world.plan.timeout_factor * world.timing.client_deadline_us
@@ -153,9 +151,7 @@ class SimClient(Process):
         self.wake(world.now + 10)
 
     def _secret(self) -> bytes | Credential | None:
-        """Return the cluster key or a new credential, at random. Return None if encryption is
-        off.
-        """
+        """Return the cluster key or a new credential at random, or None without encryption."""
         world = self.world
         self.key = world.key if world.plan.sealed else None
         random = Random(f"credential {self.who} {world.seed}")
@@ -318,9 +314,7 @@ class SimClient(Process):
         self.wake(self.world.now)
 
     def write_and_read(self) -> None:
-        """Submit another final write and read. `final_done` becomes true when both have
-        completed.
-        """
+        """Submit another final write and read, whose completion sets `final_done`."""
         pending = self._final if self.alive else []
         self.final_done = False
         self.wind_up()

@@ -29,9 +29,7 @@ class FaultBudget:
         self._lost: list[NodeId] = []
         """Ids of servers whose disks were lost."""
         self._removed: list[NodeId] = []
-        """Servers that the cluster was asked to remove from the voters. The removals may still be
-        pending.
-        """
+        """Voters whose removal has been requested, and may still be pending."""
         self.damaged: SimServer | None = None
 
     # --- fault phase --------------------------------------------------------------------------

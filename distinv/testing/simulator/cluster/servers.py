@@ -151,9 +151,7 @@ class SimServer(Process):
         """The time at which the engine last asked to be woken."""
         self._applied_at = 0
         self._crash_after: tuple[int, int] | None = None
-        """A scheduled crash, as a (write id, downtime) pair. The server crashes once that write is
-        synced.
-        """
+        """The id of a write whose sync will crash the server, and the downtime."""
         self.broken = ""
         """The reason why the server can never run again, or ""."""
         self._rolled_back = False

@@ -102,9 +102,7 @@ class PlanSettings(ABC):
     think_us: int
     """Maximum time that a caller waits before its next call."""
     tight: bool
-    """Whether to use very small limits, so that even a short run triggers chunking, evictions and
-    disk reads.
-    """
+    """Whether limits are so small that a short run causes chunking, evictions and disk reads."""
     duration_us: int
     """Duration of the fault phase, which is followed by the liveness phase."""
     events: int

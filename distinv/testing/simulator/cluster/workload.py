@@ -77,9 +77,7 @@ class Workload:
         return WorkloadCommand(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
 
     def _any(self) -> list[Operation]:
-        """Return a command of any type that the reference model knows, including newly added
-        types.
-        """
+        """Return a command of any type that the reference model knows."""
         return self._drawn(self._draw, *COMMANDS)
 
     def _any_several(self) -> list[Operation]:

@@ -195,9 +195,7 @@ class World(EventQueue):
         self._connections: defaultdict[tuple[str, str], _Connection] = defaultdict(_Connection)
         """Each direction of every connection, by (source, target) pair."""
         self.lossy: dict[tuple[str, str], float] = {}
-        """Packet loss rate for each (source, target) pair. Healing the network does not reset
-        it.
-        """
+        """Loss rates by (source, target) pair, which remain when the network heals."""
         self._network = Random(f"network {seed} {plan.stream}")
         self._digest = hashlib.blake2b(digest_size=8)
         self.lines: list[str] | None = [] if trace else None
@@ -294,9 +292,7 @@ class World(EventQueue):
         self._blocked.pop((source, target), None)
 
     def clog(self, source: str, target: str, until: int) -> None:
-        """Delay all datagrams from `source` to `target` until the given time. They then arrive in
-        random order.
-        """
+        """Hold back a link's datagrams until the given time, then deliver them in random order."""
         self._clogged[source, target] = until
 
     @property

@@ -73,9 +73,7 @@ class Shrinker:
         self._whole = failed.plan
         self.best = failed
         self.numbers = tuple(range(len(failed.plan.faults)))
-        """The faults that are still in the plan, identified by their positions in the original
-        plan.
-        """
+        """The remaining faults, by their positions in the original plan."""
         self.runs = 0
 
     def shrink(self) -> Outcome:

@@ -249,10 +249,8 @@ class _Draw:
     def _bridge(self, at_us: int) -> Fault:
         random = self._random
         restart_us = random.choice((0, random.randrange(100 * MS, 500 * MS)))
-        hub, for_us = (
-            random.choice(self._names),
-            random.randrange(300 * MS, max(301 * MS, 2 * self._cut_us)),
-        )
+        hub = random.choice(self._names)
+        for_us = random.randrange(300 * MS, max(301 * MS, 2 * self._cut_us))
         return kinds.Bridge(at_us, hub, for_us, restart_us)
 
     def _clog(self, at_us: int) -> Fault:

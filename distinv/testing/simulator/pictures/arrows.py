@@ -31,9 +31,7 @@ HEARTBEATS = "heartbeats and their replies"
 
 @define(eq=False)
 class Arrow:
-    """An arrow in the diagram. It represents one datagram, and has a label for each message
-    shown.
-    """
+    """An arrow for one datagram, with a label for each message shown."""
 
     datagram: Datagram
     kind: str = HEARTBEAT
@@ -92,9 +90,7 @@ class _Chooser:
         self._heartbeats = heartbeats
         self._every_entry = every_entry
         self._shown: set[tuple[str, str, Ballot, bool]] = set()
-        """Records which arrows for log entries have been drawn, as (source, target, ballot, lost)
-        tuples.
-        """
+        """The (source, target, ballot, lost) of each arrow that was drawn for log entries."""
         self._awaited: dict[tuple[str, Ballot], int] = {}
         """The log index of the next acknowledgement to draw, for each (host, ballot) pair."""
         self._choice = Choice()
@@ -160,9 +156,7 @@ def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
 
     The heartbeats are returned as the `id()` values of their datagrams.
     """
-    suspicions = {
-        (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
-    }
+    suspicions = recording.suspicions()
     leaders: dict[str, str] = {}
     missed: list[tuple[int, str, str]] = []
     for change in recording.changes:

@@ -51,9 +51,7 @@ def _commits(recording: Recording, entries: Mapping[int, int]) -> Iterator[Mark]
 
 
 def _changes(recording: Recording) -> Iterator[Mark]:
-    suspicions = {
-        (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
-    }
+    suspicions = recording.suspicions()
     states: dict[str, State] = {}
     for change in recording.changes:
         before = states.get(change.host, State())

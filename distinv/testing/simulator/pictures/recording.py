@@ -78,9 +78,7 @@ class Recording:
         self.datagrams: list[Datagram] = []
         self.changes: list[Change] = []
         self.commits: list[tuple[int, str, int]] = []
-        """Records when and where each commit index was first seen, as (time, host, index)
-        tuples.
-        """
+        """The (time, host, index) at which each commit index was first seen."""
         self.lines: list[Line] = []
         self.names: dict[str, str] = {}
         """Server names by host, in the order of the server numbers."""
@@ -99,6 +97,10 @@ class Recording:
         """Start recording the cluster's servers, including copies that are made later."""
         self._cluster, self.world = cluster, cluster.world
         self.world.recording = self
+
+    def suspicions(self) -> set[tuple[str, int]]:
+        """Return the name and the time of each server that began to suspect its leader."""
+        return {(line.who, line.at_us) for line in self.lines if line.text.startswith("suspecting")}
 
     # --- callbacks from the world -------------------------------------------------------------
 

@@ -115,9 +115,7 @@ class Workload:
     # --- customers that crash -------------------------------------------------------------------
 
     async def _customers(self) -> None:
-        """Run one client after another. Each client sends a command with an idempotency key and
-        crashes during the call.
-        """
+        """Run one client after another, each of which crashes during a command with a key."""
         random = Random(f"{self.seed} customers")
         number = 0
         while not self.closing:

@@ -29,9 +29,7 @@ _POLL_S = 0.02
 _DISK_S = 10.0
 """Maximum time to wait for a server to stop after its disk has been filled."""
 _STOPPING_S = 2.0
-"""Extra time to wait after freeing the disk, in case the full disk is already making the server
-shut down.
-"""
+"""Extra time to wait after freeing the disk, in case the server is already shutting down."""
 _READY_S = 60.0
 _FATAL_ERROR_STATUS = 3
 """Exit status of `distinv serve` when the server stops because of an error."""

@@ -56,9 +56,7 @@ class TransportFaults:
         self._clients = clients
 
     def partition(self, side: Sequence[int]) -> None:
-        """Partition the servers into two groups, and block broadcasts from the servers in
-        `side`.
-        """
+        """Split the servers into two groups, and block the broadcasts of `side`."""
         for number, server in enumerate(self._processes.servers):
             others = [
                 other

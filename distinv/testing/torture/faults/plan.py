@@ -73,9 +73,7 @@ _USUAL = (
     Kind.PAUSE,
     Kind.CLIENTS,
 )
-"""The common faults. A round consists of all common faults in random order, followed by two rare
-faults.
-"""
+"""The common faults. Each round has all of them in random order, and then two rare ones."""
 _RARE = (
     Kind.DISK_LOST,
     Kind.LEAVE,
@@ -104,9 +102,7 @@ class Fault:
     at_leader: bool
     """Whether the victim is the current leader. Otherwise `order` determines the victim."""
     order: tuple[int, ...]
-    """All server numbers in random order. A fault that affects n servers uses the first n
-    numbers.
-    """
+    """All server numbers in random order. A fault for n servers takes the first n."""
     side: int
     """Number of servers that a partition cuts off."""
     way: str

@@ -13,16 +13,12 @@ from pathlib import Path
 from distinv.errors import DistinvError
 
 PREFIX = "dtv"
-"""Prefix for the names of network namespaces and mounts. The process id and a label are
-appended.
-"""
+"""Names of namespaces and mounts consist of this prefix, the process id and a label."""
 _COMMAND_S = 10.0
 
 
 class NotPermitted(DistinvError):
-    """The machine or user is not allowed to perform an operation. The campaign skips the
-    operation.
-    """
+    """This machine or user cannot perform an operation, so the campaign skips it."""
 
     code = "not_permitted"
 
