@@ -17,7 +17,6 @@ from distinv.api.values import rejection_error
 from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import TABLES_VERSION
-from distinv.inventory.protocol import rejections
 from distinv.inventory.protocol.compatibility import outcome_for_protocol_2
 from distinv.inventory.protocol.outcomes import (
     Accepted,
@@ -79,8 +78,8 @@ def test_rewording_messages_does_not_change_protocol_2_state(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     log, results = play(NEW_EMOJI, 2)
-    for reason, (kind, _) in rejections._MESSAGES.items():
-        monkeypatch.setitem(rejections._MESSAGES, reason, (kind, "Nein."))
+    for reason in Reason:
+        monkeypatch.setattr(reason, "template", "Nein.")
     reworded, others = play(NEW_EMOJI, 2)
     assert others == results
     assert reworded.machine.state_digest() == log.machine.state_digest()

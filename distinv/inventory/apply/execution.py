@@ -35,7 +35,7 @@ from distinv.inventory.protocol.outcomes import (
     ReservationRow,
     TextRejection,
 )
-from distinv.inventory.protocol.rejections import Reason, Value, code_of, reason_of
+from distinv.inventory.protocol.rejections import Reason, Value, reason_of
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.tables import Tables
 from distinv.wire.versions import Since
@@ -277,7 +277,7 @@ class Execution:
         `code` is the error code to use when the reason does not determine one.
         """
         self.seq = max(self.seq, self.skipped_to) + 1
-        code = code or code_of(reason)
+        code = code or reason.error.code
         if self.protocol < Since.ORDERS:
             detail = in_protocol_2(detail)  # Sessions store the encoded rejection.
         rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
