@@ -5,6 +5,8 @@
 Each page has a template in tools/reference, which holds its handwritten text. A paragraph such as
 `{{ settings Timing }}` is replaced by the result of that function in `PARTS`. New methods, commands
 and settings appear without a change to a template. This script requires the `test` extra.
+
+It also rewrites the tables of commands and operations in the manual; see `reference.operations`.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-from reference import command_line, python_api, settings
+from reference import command_line, operations, python_api, settings
 from reference.markdown import contents, headings
 
 TEMPLATES = Path(__file__).parent / "reference"
@@ -56,3 +58,5 @@ def _link_to_section(mention: re.Match[str]) -> str:
 if __name__ == "__main__":
     for name in PAGES:
         (OUTPUT / name).write_text(render(name), "utf-8")
+    for name in operations.TABLES:
+        (operations.DOCS / name).write_text(operations.with_current_table(name), "utf-8")

@@ -7,7 +7,7 @@ import re
 
 import pytest
 from generate_reference import OUTPUT, PAGES, render
-from reference import command_line, python_api, settings
+from reference import command_line, operations, python_api, settings
 from reference.source import in_class
 
 import distinv
@@ -25,6 +25,12 @@ def entries(page: str) -> dict[str, str]:
 @pytest.mark.parametrize("page", PAGES)
 def test_reference_page_is_current(page: str) -> None:
     if (OUTPUT / page).read_text("utf-8") != render(page):
+        pytest.fail(f"{page} is outdated: run `python tools/generate_reference.py`")
+
+
+@pytest.mark.parametrize("page", operations.TABLES)
+def test_table_of_operations_is_current(page: str) -> None:
+    if (operations.DOCS / page).read_text("utf-8") != operations.with_current_table(page):
         pytest.fail(f"{page} is outdated: run `python tools/generate_reference.py`")
 
 

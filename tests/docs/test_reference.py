@@ -43,7 +43,7 @@ def test_message_table_lists_every_message() -> None:
     ("headings", "union"),
     [
         (("Tag", "Command", "Protocol", "Effect"), batch.LogCommand),
-        (("Tags", "Operations", "Protocol", "Purpose"), commands.Operation),
+        (("Tag", "Operation", "Protocol", "Methods"), commands.Operation),
         (("Tags", "Queries", "Protocol", "Purpose"), queries.Query),
     ],
     ids=["log commands", "operations", "queries"],

@@ -275,7 +275,7 @@ def test_documentation_lists_each_operation_correctly(name):
     route = route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
-    assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/use/inventory.md lacks: {row}"
+    assert row in MANUAL.read_text("utf-8").splitlines(), "run tools/generate_reference.py"
 
 
 # --- other interfaces -----------------------------------------------------------------------------
