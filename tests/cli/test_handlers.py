@@ -134,6 +134,13 @@ def test_every_option_reaches_an_argument(name):
     assert ignored_options(COMMANDS[name]) == LOCAL.get(name, []), "name the parameter in `dest`"
 
 
+def test_every_subcommand_that_writes_takes_an_idempotency_key():
+    for name, parser in COMMANDS.items():
+        made = [call_of(parser, form) for form in forms_of(parser)]
+        if any(each and each[0] in calls.BUILDERS for each in made):
+            assert "--idempotency-key" in parser.format_usage(), f"{name} needs `add_metadata`"
+
+
 def test_misnamed_option_is_noticed():
     parser = bare_command("open_count")
     parser.add_argument("--location")

@@ -261,7 +261,7 @@ def test_incomplete_declaration_is_rejected():
             d.operation(right=right, may_be_late=False, **declared)(cls)
     with pytest.raises(TypeError, match="may_be_late"):
         d.operation(right="sell", **declared)
-    with pytest.raises(TypeError, match="add it to ROLES"):
+    with pytest.raises(TypeError, match="add it to MOVEMENTS"):
         d.operation(right="sell", may_be_late=False, **declared | {"kind": Kind.RESERVE})
     with pytest.raises(TypeError, match="Untouching, Shadowing: declare it"):
         d.require_all([Untouching, Shadowing], d.OPERATION_SINCE, "declare it")

@@ -7,13 +7,13 @@ from distinv.files.booking.import_history import _IMPORTED
 from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Kind, PutItem
 from distinv.inventory.protocol.history import LATE_KINDS, NON_MOVING_KINDS, SIDE_EFFECTS, SIGNALS
-from distinv.inventory.protocol.kinds import ROLES, Role
+from distinv.inventory.protocol.kinds import MOVEMENTS, Role
 
 
 def test_every_kind_that_changes_stock_has_one_role():
-    assert ROLES.keys() == set(Kind) - NON_MOVING_KINDS
-    overwriting = {kind for kind, role in ROLES.items() if role is Role.OVERWRITING}
-    assert ROLES.keys() - LATE_KINDS == {*overwriting, Kind.ALREADY_COUNTED}
+    assert MOVEMENTS.keys() == set(Kind) - NON_MOVING_KINDS
+    overwriting = {kind for kind, each in MOVEMENTS.items() if each.role is Role.OVERWRITING}
+    assert MOVEMENTS.keys() - LATE_KINDS == {*overwriting, Kind.ALREADY_COUNTED}
 
 
 def test_every_kind_without_an_operation_is_classified():

@@ -18,6 +18,7 @@ from starlette.routing import Mount
 from distinv import InventoryStore, Item, LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
+from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app, page
 from distinv.web.page.items import curve_of
@@ -273,8 +274,8 @@ async def test_language_follows_the_browser_until_one_is_chosen(shop):
 def test_every_page_text_has_a_german_translation():
     folder = Path(page.__file__).parent
     source = "".join(p.read_text("utf-8") for p in [*folder.glob("*.py"), *folder.rglob("*.html")])
-    german = LANGUAGES["de"].texts
-    assert set(re.findall(r'\b(?:_|self)\(\s*"(.*?)"', source)) == set(german)
+    german, labels = LANGUAGES["de"].texts, {each.label for each in MOVEMENTS.values()}
+    assert set(re.findall(r'\b(?:_|self)\(\s*"(.*?)"', source)) | labels == set(german)
     for english, text in german.items():
         assert re.findall(r"{\w+}", english) == re.findall(r"{\w+}", text)
 

@@ -39,8 +39,8 @@ def _operations_of(command: str) -> list[type]:
 
 
 def _commands() -> list[str]:
-    """Return the names of the commands, by topic."""
-    return [name for name in calls.__all__ if name in COMMANDS]
+    """Return the names of the commands, by topic. `set_thresholds` stands for its alias too."""
+    return [name for name in calls.__all__ if name in COMMANDS and name != "set_reorder_point"]
 
 
 def _rights() -> Iterator[tuple[str, ...]]:

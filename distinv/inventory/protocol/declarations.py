@@ -14,7 +14,7 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.credentials.rights import RIGHTS
-from distinv.inventory.protocol.kinds import ROLES, Kind
+from distinv.inventory.protocol.kinds import MOVEMENTS, Kind
 
 
 class ArrayStruct(
@@ -189,8 +189,8 @@ def operation(
     """
     if reason is not None and may_be_late is None:
         raise TypeError("an operation that can change `on_hand` must declare `may_be_late`")
-    if reason is not None and kind not in ROLES:
-        raise TypeError(f"{kind.name} can change `on_hand`; add it to ROLES in protocol/kinds.py")
+    if reason is not None and kind not in MOVEMENTS:
+        raise TypeError(f"{kind.name} can change `on_hand`; add it to MOVEMENTS in kinds.py")
 
     def declare(cls: Declared) -> Declared:
         _require_methods(cls, "check", "touches")

@@ -20,7 +20,7 @@ import msgspec
 from distinv.errors import StoreDamaged
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata, Reverse, ReverseLines
 from distinv.inventory.protocol.declarations import ArrayStruct
-from distinv.inventory.protocol.kinds import ROLES, Role
+from distinv.inventory.protocol.kinds import MOVEMENTS, Role
 from distinv.inventory.protocol.kinds import Kind as Kind
 from distinv.inventory.protocol.outcomes import (
     Accepted,
@@ -43,7 +43,7 @@ DEFAULT_REASONS: dict[int, str] = {
 RETURNED = "returned"
 """The reason that marks a reversal as a return."""
 LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
-SALE_KINDS = tuple(kind for kind, role in ROLES.items() if role is Role.SALE)
+SALE_KINDS = tuple(kind for kind, each in MOVEMENTS.items() if each.role is Role.SALE)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)
 """Effect kinds that accompany an operation, and do not affect the kind of its command."""
 NON_MOVING_KINDS = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)

@@ -1,6 +1,7 @@
 """The kinds of ledger effects, and the role of each kind that changes the stock."""
 
 from enum import Enum, IntEnum, auto, unique
+from typing import NamedTuple
 
 
 @unique
@@ -64,15 +65,21 @@ class Role(Enum):
     """See `apply.allowances`, `apply.timeline` and `files.orders.balance`."""
 
 
-ROLES = {
-    Kind.RECEIVE: Role.PLAIN,
-    Kind.SHIP: Role.SALE,
-    Kind.ADJUST: Role.PLAIN,
-    Kind.SET_ON_HAND: Role.OVERWRITING,
-    Kind.TRANSFER: Role.BETWEEN_LOCATIONS,
-    Kind.FULFILL: Role.SALE,
-    Kind.APPLY_COUNT: Role.OVERWRITING,
-    Kind.REVERSE: Role.CANCELLING,
-    Kind.ALREADY_COUNTED: Role.CANCELLING,
+class Movement(NamedTuple):
+    role: Role
+    label: str
+    """Name on the live page, which `web/page/de.toml` must translate."""
+
+
+MOVEMENTS = {
+    Kind.RECEIVE: Movement(Role.PLAIN, "Received"),
+    Kind.SHIP: Movement(Role.SALE, "Shipped"),
+    Kind.ADJUST: Movement(Role.PLAIN, "Corrected"),
+    Kind.SET_ON_HAND: Movement(Role.OVERWRITING, "Corrected"),
+    Kind.TRANSFER: Movement(Role.BETWEEN_LOCATIONS, "Moved"),
+    Kind.FULFILL: Movement(Role.SALE, "Shipped"),
+    Kind.APPLY_COUNT: Movement(Role.OVERWRITING, "Counted"),
+    Kind.REVERSE: Movement(Role.CANCELLING, "Reversed"),
+    Kind.ALREADY_COUNTED: Movement(Role.CANCELLING, "Already counted"),
 }
 """The kinds that can change `on_hand`. `@operation` rejects such a kind if it is missing here."""

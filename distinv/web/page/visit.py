@@ -21,6 +21,7 @@ from distinv.client.live import LiveStock
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.http_errors import detail_of, status_of
+from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.model import MAIN, Item, Receipt, Shortage
 from distinv.web.conditions import for_query
@@ -47,6 +48,9 @@ _TEMPLATES = Environment(
     auto_reload=False,
 )
 _TEMPLATES.globals["zip"] = zip
+_TEMPLATES.globals["movement_labels"] = {
+    kind.name.lower(): each.label for kind, each in MOVEMENTS.items()
+}
 _HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'self'; form-action 'self'; frame-ancestors 'none'; "
