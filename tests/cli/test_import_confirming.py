@@ -112,7 +112,7 @@ def test_terminal_without_a_person_runs_unattended(shop, file, at_terminal):
 def test_partly_typed_line_shows_that_a_person_is_present():
     ours, theirs = pty.openpty()
     os.write(ours, b"3=loc")
-    code = "from distinv.cli import confirming as c; c.ATTENDANCE_S = 0; c._wait_for_person()"
+    code = "from distinv.cli.files import confirming as c; c.ATTENDANCE_S = 0; c._wait_for_person()"
     status = subprocess.run([sys.executable, "-c", code], stdin=theirs).returncode
     assert (status, os.read(theirs, 9) if not status else b"") == (0, b"3=loc")
     os.close(ours)

@@ -175,7 +175,7 @@ def test_blocked_log_output_does_not_stall_the_server(
     tmp_path: Path, quick_program: Program
 ) -> None:
     """A blocking write to a full pipe would stop the event loop."""
-    short_exit = "from distinv.cli import background; background.FLUSH_TIMEOUT_S = 0.2"
+    short_exit = "import distinv.cli.serving.background as b; b.FLUSH_TIMEOUT_S = 0.2"
     program = ("-c", short_exit + quick_program[1])
     with serving(tmp_path, "--json", "--log-level", "debug", program=program) as process:
         assert process.stderr is not None

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import sys
-import termios
-import tty
 from collections.abc import Callable, Sequence
 from select import select
 from typing import Any
@@ -118,6 +116,9 @@ def _read(
 
 def _wait_for_person() -> None:
     """Raise Unattended unless somebody starts to type."""
+    import termios  # Windows has neither of these modules.
+    import tty
+
     say(f"(The import runs unattended in {ATTENDANCE_S} s. Press Enter for more time.)")
     if select([0], [], [], ATTENDANCE_S)[0]:
         return

@@ -71,6 +71,8 @@ def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) 
 
 def _is_attended(options: argparse.Namespace) -> bool:
     """Return whether the command runs in the foreground of a terminal, and may prompt."""
+    if sys.platform == "win32":  # `select` cannot wait for a key there, so a script would hang.
+        return False
     with suppress(OSError):  # Only the controlling terminal has a foreground.
         if os.tcgetpgrp(0) != os.getpgrp():
             return False
