@@ -9,7 +9,6 @@ import sys
 import tempfile
 from collections.abc import Generator
 from contextlib import suppress
-from random import Random
 
 import loopback_guard
 import pytest
@@ -80,14 +79,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="overwrite the expected transcripts in tests/transcripts with the current output",
     )
-    parser.addoption(
-        "--sample", metavar="SEED", help="run only an eighth of the tests, chosen by this seed"
-    )
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if (seed := config.getoption("--sample")) is not None:
-        items[:] = [item for item in items if Random(seed + item.nodeid).random() < 0.125]
 
 
 @pytest.hookimpl(optionalhook=True, wrapper=True)

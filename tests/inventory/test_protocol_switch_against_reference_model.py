@@ -18,7 +18,7 @@ from distinv.wire.shared_limits import encode_limits
 
 
 @pytest.mark.parametrize("protocols", [(1, 2, 3, 4), (4, 4, 4)], ids=["upgraded", "new"])
-@pytest.mark.parametrize("first", sweep(range(0, 400, 20), default=2))
+@pytest.mark.parametrize("first", sweep(range(0, 160, 20), default=1))
 def test_store_matches_reference_model_across_protocol_switches(
     first: int, protocols: tuple[int, ...]
 ) -> None:

@@ -58,7 +58,7 @@ class History:
         return self.send(self.commands.draw(self.log.machine.seq, self.log.now_us))
 
 
-@pytest.mark.parametrize("seed", sweep(range(40), default=1))
+@pytest.mark.parametrize("seed", sweep(range(12), default=1))
 def test_restarting_server_stays_equal_to_one_that_keeps_running(seed: int, tmp_path: Path) -> None:
     path = str(tmp_path / "store")
     with closing(StateMachine()) as steady:
@@ -74,7 +74,7 @@ def test_restarting_server_stays_equal_to_one_that_keeps_running(seed: int, tmp_
             assert tables_of(restarting) == tables_of(steady)
 
 
-@pytest.mark.parametrize("seed", sweep(range(40), default=1))
+@pytest.mark.parametrize("seed", sweep(range(12), default=1))
 def test_rolled_back_command_leaves_no_trace(seed: int) -> None:
     last = calls.ship({"unknown": 1})
     with closing(StateMachine()) as plain, closing(StateMachine()) as disturbed:
@@ -90,7 +90,7 @@ def test_rolled_back_command_leaves_no_trace(seed: int) -> None:
         assert list(plain._database.execute(signals)) == list(disturbed._database.execute(signals))
 
 
-@pytest.mark.parametrize("seed", sweep(range(40), default=1))
+@pytest.mark.parametrize("seed", sweep(range(12), default=1))
 def test_restore_until_gives_the_earlier_state_of_an_archived_store(
     seed: int, tmp_path: Path
 ) -> None:

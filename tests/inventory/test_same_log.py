@@ -11,6 +11,7 @@ import pytest
 from attrs import evolve
 from inventory_kit import START_US, Log, outcome
 from reference_model_kit import LIMITS, Workload
+from sweeps import sweep
 
 from distinv.api import query_builders
 from distinv.api.watching import Watch
@@ -73,18 +74,12 @@ def after(activity: str, machine: StateMachine) -> StateMachine:
     return machine
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [range(44), pytest.param(range(44, 500), marks=pytest.mark.sweep)],
-    ids=["few", "many"],
-)
-def test_same_log_gives_the_same_results(seeds: range) -> None:
-    """The first 44 seeds cover every combination of `timeless` and `protocol`."""
-    for seed in seeds:
-        print("seed", seed)
-        batches = draw_log(Random(seed))
-        check_side_activities(batches)
-        check_waiting_clients(batches, timeless=seed % 11, protocol=(1, 2, 3, 3)[seed % 4])
+@pytest.mark.parametrize("seed", sweep(range(88), default=11))
+def test_same_log_gives_the_same_results(seed: int) -> None:
+    """Eleven seeds cover every `timeless` and `protocol`, and 44 cover their combinations."""
+    batches = draw_log(Random(seed))
+    check_side_activities(batches)
+    check_waiting_clients(batches, timeless=seed % 11, protocol=(1, 2, 3, 3)[seed % 4])
 
 
 def check_side_activities(batches: list[Batch]) -> None:

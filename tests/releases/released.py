@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -14,12 +15,17 @@ REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""
 
 
-def extract(commit: str, directory: Path) -> Path:
-    """Put the package of a release into `directory`, or skip the test."""
+@cache
+def extract(commit: str, directories: pytest.TempPathFactory) -> Path:
+    """Return a directory with the package of a release, or skip the test.
+
+    Tests share the directory, so that each release is compiled only once.
+    """
     command = ["git", "-C", REPOSITORY, "archive", commit, "distinv"]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         pytest.skip(f"commit {commit} is not in the git history")
+    directory = directories.mktemp("release")
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     return directory

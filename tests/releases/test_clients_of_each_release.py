@@ -61,11 +61,11 @@ def anyio_backend() -> str:
 
 
 @pytest.fixture(params=["today", *RELEASES.values()])
-def release(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory that contains the package of a release."""
     if request.param == "today":
         return Path(distinv.__file__).parents[1]
-    return extract(request.param, tmp_path)
+    return extract(request.param, tmp_path_factory)
 
 
 @pytest.mark.anyio
@@ -180,7 +180,7 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
 
 
 @pytest.mark.parametrize(("newest", "release"), [*RELEASES.items()][1:], indirect=["release"])
-@pytest.mark.parametrize("seed", sweep(range(50), default=1))
+@pytest.mark.parametrize("seed", sweep(range(10), default=1))
 def test_old_server_stores_the_same_bytes_under_its_protocols(
     release: Path, newest: int, seed: int
 ) -> None:

@@ -33,8 +33,9 @@ pickle.dump((found, errors, receipt, distinv.Timing(roll_call_us=7)), sys.stdout
 
 
 @pytest.mark.parametrize("commit", RELEASES.values())
-def test_pickles_of_a_release_get_the_added_fields(commit, tmp_path):
-    data = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=extract(commit, tmp_path))
+def test_pickles_of_a_release_get_the_added_fields(commit, tmp_path_factory):
+    release = extract(commit, tmp_path_factory)
+    data = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=release)
     found, (*errors, invalid, short), receipt, timing = pickle.loads(data)
     assert len(found) > 20
     for name, (value, given) in found.items():

@@ -99,10 +99,12 @@ def today() -> dict:
 
 
 @pytest.mark.parametrize("protocol", RELEASES)
-def test_pinned_formats_are_those_of_the_released_source(protocol: int, tmp_path: Path) -> None:
+def test_pinned_formats_are_those_of_the_released_source(
+    protocol: int, tmp_path_factory: pytest.TempPathFactory
+) -> None:
     printed = subprocess.check_output(
         [sys.executable, HERE / "any_release_formats.py"],
-        env={"PYTHONPATH": str(extract(RELEASES[protocol], tmp_path))},
+        env={"PYTHONPATH": str(extract(RELEASES[protocol], tmp_path_factory))},
     )
     assert json.loads(printed) == pinned(protocol), "never edit the file of a released protocol"
 

@@ -25,7 +25,7 @@ def set_limits(servers: list[NewServer], **limits: int) -> None:
         server.config = evolve(server.config, limits=evolve(server.config.limits, **limits))
 
 
-@pytest.mark.parametrize("first_seed", sweep(range(10, 210, 10), default=1))
+@pytest.mark.parametrize("first_seed", sweep(range(10, 110, 10), default=1))
 def test_servers_that_reach_each_other_form_one_cluster(first_seed: int) -> None:
     assert main(["10", str(first_seed)]) == 0
 

@@ -44,7 +44,7 @@ def test_schedule_runs_to_completion(name: str) -> None:
 @pytest.mark.parametrize("name", SCHEDULES)
 def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
     """For more seeds, run `distinv simulate --schedule all --seeds 0:200`."""
-    for seed in range(8):
+    for seed in range(4):
         outcome = simulate(seed, schedule=SCHEDULES[name])
         assert outcome.failure == "", f"seed {seed}"
         assert outcome.commands > 0

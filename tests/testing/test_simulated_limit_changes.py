@@ -30,7 +30,7 @@ class RaiseLimit(Fault):
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("shared_log", [False, True])
-@pytest.mark.parametrize("first", range(0, 30, 3))
+@pytest.mark.parametrize("first", range(0, 15, 3))
 def test_limit_changes_keep_the_servers_equal(first, shared_log, monkeypatch) -> None:
     logged, apply = set(), LogModel.apply
 

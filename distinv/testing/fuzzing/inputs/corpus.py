@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import cache, partial
 from random import Random
@@ -195,7 +195,8 @@ def _is_of(kind: type, operation: Operation) -> bool:
     return _kind(operation) is kind
 
 
-def sample_queries() -> list[PreparedQuery[Any]]:
+@cache
+def sample_queries() -> Sequence[PreparedQuery[Any]]:
     """Return sample queries, including at least one of every kind."""
     model, draw = ReferenceModel(), Draw(Random(0), ("apple",), ("main",))
     for step in _INITIAL_STEPS:
