@@ -39,7 +39,8 @@ if "TMPDIR" not in os.environ and _has_room("/dev/shm"):
     os.environ["TMPDIR"] = tempfile.tempdir = "/dev/shm"
 
 _QUICK_PROGRAM = """
-import sys
+import gc, sys
+gc.set_threshold(50_000)  # Otherwise, collections slow the imports down.
 from distinv import config
 from distinv.cli.main import main
 

@@ -54,8 +54,10 @@ def modules_under(prefixes: Iterable[str], loaded: str) -> list[str]:
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_client_loads_no_server_code_on_import_or_when_connected() -> None:
-    async with ServerProcesses(1) as servers:
+async def test_client_loads_no_server_code_on_import_or_when_connected(
+    quick_program: tuple[str, str],
+) -> None:
+    async with ServerProcesses(1, program=quick_program) as servers:
         host, port = servers["server-1"].address
         for program in (ASYNC, SYNC):
             code = f"import sys\n{program}print(*sys.modules)"

@@ -149,9 +149,13 @@ async def test_restarting_each_server_raises_a_full_limit() -> None:
 
 
 @pytest.mark.anyio
-async def test_serve_applies_the_option() -> None:
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_serve_applies_the_option(quick_program: tuple[str, str]) -> None:
     arguments = ("--limit", "locations_max=7", "--limit", "counts_max=inf")
-    async with ServerProcesses(1, arguments=arguments) as shop, shop.client() as client:
+    async with (
+        ServerProcesses(1, arguments=arguments, program=quick_program) as shop,
+        shop.client() as client,
+    ):
         await client.put_location("shelf")
         (found,) = await client.status()
     assert found.limit_use == (("reservations_max", 0, 100_000), ("locations_max", 2, 7))

@@ -118,7 +118,7 @@ def test_calls_run_on_the_callers_thread(client: sync.InventoryClient) -> None:
 
 # Python warns if Ctrl-C arrives between the creation of a coroutine and its first step.
 @pytest.mark.filterwarnings("ignore:coroutine '(ship|send)' was never awaited")
-@pytest.mark.parametrize("first", sweep(list(range(16)), default=1))
+@pytest.mark.parametrize("first", sweep(range(16), default=1))
 def test_ctrl_c_at_any_point_keeps_outcomes_truthful(
     client: sync.InventoryClient, first: int
 ) -> None:

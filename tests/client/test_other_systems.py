@@ -33,13 +33,13 @@ WINDOWS_PYTHON = shlex.split(os.environ.get("DISTINV_WINDOWS_PYTHON", ""))
     ],
     ids=["like-windows", "like-macos", "python-for-windows"],
 )
-async def test_client_works_on_windows_and_macos(system, python, tmp_path):
+async def test_client_works_on_windows_and_macos(system, python, tmp_path, quick_program):
     if not python:
         pytest.skip("DISTINV_WINDOWS_PYTHON is not set")
     key = distinv.new_key()
     (tmp_path / "shop.key").touch(0o600)
     (tmp_path / "shop.key").write_text(key.hex())
-    async with ServerProcesses(key=key) as servers:
+    async with ServerProcesses(key=key, program=quick_program) as servers:
         addresses = ",".join("{}:{}".format(*server.address) for server in servers.servers)
         program = Path(__file__).with_name("desktop_client.py")
         with subprocess.Popen(

@@ -15,9 +15,16 @@ from typing import Any, get_args
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 from inventory_kit import Clock
 from reference_model_kit import LIMITS, Workload, reworded
+from sweeps import sweep
 
 from distinv import InventoryStore, calls
 from distinv.errors import DistinvError
@@ -167,5 +174,7 @@ class Shop(RuleBasedStateMachine):
         self.tokens[known + 1 :] = [change.token for change in changes]
 
 
-class TestShop(Shop.TestCase):
-    settings = settings(max_examples=60, stateful_step_count=40, report_multiple_bugs=False)
+@pytest.mark.parametrize("examples", sweep([15, 60], default=1))
+def test_store_matches_reference_model(examples: int) -> None:
+    chosen = settings(max_examples=examples, stateful_step_count=40, report_multiple_bugs=False)
+    run_state_machine_as_test(Shop, settings=chosen)

@@ -221,7 +221,7 @@ class Shop:
             steps -= 1
 
 
-@pytest.mark.parametrize("seed", sweep(range(400), default=30))
+@pytest.mark.parametrize("seed", sweep(range(400), default=15))
 def test_books_end_at_the_shelf_plus_the_thefts_that_no_count_has_seen(seed: int) -> None:
     clock = Clock()
     with InventoryStore(clock=clock) as store:

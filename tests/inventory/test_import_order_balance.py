@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from sweeps import sweep
 from test_import_orders import PLAIN, STATUS, UNDERSTOOD, WEEKS_US, Shop, counts
 
 from distinv import Layout, calls
@@ -40,8 +41,9 @@ class ModelOrder:
     is_booked: bool = False
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", sweep(sorted(range(25), key=lambda n: n % 4), default=7))
 def test_stock_follows_a_plain_model_of_orders(shop: Shop, seed: int) -> None:
+    """The seed also sets the time of archiving, so the default run takes every fourth seed."""
     random, is_archived = Random(seed), False
     orders = {str(number): ModelOrder(random.randint(2, 6)) for number in range(3)}
     for step in range(40):

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from inventory_kit import Clock, intercept
+from sweeps import sweep
 
 from distinv import ImportReport, InventoryStore, StatusCount, calls
 from distinv.api.backend import backend_of
@@ -175,7 +176,7 @@ def test_invalid_options_are_rejected(shop: Shop, options: Any) -> None:
         shop.load(PLAIN, "1,A,1", **options)
 
 
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize("seed", sweep(range(15), default=5))
 def test_result_does_not_depend_on_the_order_of_rows(tmp_path: Path, seed: int) -> None:
     random = Random(seed)
     words = ["", "", "paid", "paid", "cancelled", "returned", "return", "refunded", "failed", "zz"]
@@ -509,7 +510,7 @@ def test_sale_may_need_the_goods_of_a_later_return(shop: Shop) -> None:
     assert shop.sold()[0] == 100
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), default=2))
 def test_stock_follows_a_shop_through_exports_and_undos(shop: Shop, seed: int) -> None:
     random = Random(seed)
     orders: dict[tuple[int, str], list[Any]] = {}

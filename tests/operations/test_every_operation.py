@@ -73,14 +73,21 @@ def operation_of(steps):
     return operation
 
 
-def run_in_store(steps):
-    """Return a store in the state before the last step, and the ledger record of that step."""
-    before, after = InventoryStore(":memory:"), InventoryStore(":memory:")
-    for store, own_steps in (before, steps[:-1]), (after, steps):
-        for name, arguments in own_steps:
-            getattr(store, name)(**arguments)
-    with after:
-        return before, after.machine._tables.ledger.record(after.seq)
+def store_after(steps):
+    store = InventoryStore()
+    for name, arguments in steps:
+        getattr(store, name)(**arguments)
+    return store
+
+
+@cache
+def recorded_examples(name):
+    """Return each example with the ledger record of its last step."""
+    found = []
+    for steps in examples(name):
+        with store_after(steps) as store:
+            found.append((steps, store.machine._tables.ledger.record(store.seq)))
+    return found
 
 
 def test_every_operation_has_an_example():
@@ -97,7 +104,7 @@ def test_command_requires_exactly_the_permission_it_declares(name):
     for steps in examples(name)[:2]:
         operation = operation_of(steps)
         others = [each for each in RIGHTS if each != operation.right]
-        with run_in_store(steps)[0] as store:
+        with store_after(steps[:-1]) as store:
             denial = store.machine.check_command_access(
                 Command((operation,)), make_claims("till", others)
             )
@@ -136,13 +143,12 @@ def checked_locations(steps, store):
 
 @every_command
 def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name):
-    for steps in examples(name):
+    for steps, record in recorded_examples(name):
         operation = operation_of(steps)
-        store, record = run_in_store(steps)
         changed = changed_locations(record)
         # A credential with the catalogue right cannot be restricted to locations.
         is_catalogue = operation.right == "catalogue"
-        with store:
+        with store_after(steps[:-1]) as store:
             assert bool(changed) != is_catalogue
             changed |= checked_locations(steps, store)
             for foreign in () if is_catalogue else LOCATIONS:
@@ -157,10 +163,8 @@ def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name
 
 @every_command
 def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
-    for steps in examples(name):
+    for steps, record in recorded_examples(name):
         operation = operation_of(steps)
-        store, record = run_in_store(steps)
-        store.close()
         (effect,) = [each for each in record.effects if each.kind == operation.kind]
         if operation.reason is None:
             assert not any(line.delta for line in effect.lines)
@@ -174,7 +178,7 @@ def late_changes(steps):
     Return whether it booked a change that a count absorbed, and whether it changed the stock.
     """
     operation = operation_of(steps)
-    with run_in_store(steps)[0] as store:
+    with store_after(steps[:-1]) as store:
 
         def stock():
             return {(at.sku, at.location): at.on_hand for at in store.iter_levels() if at.on_hand}
@@ -382,7 +386,8 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
     """Examples that use `if_version` are skipped, because versions differ between partitions."""
     assert len({partition_number(sku, 2) for sku in "ABC"}) == 2
     usable = [each for each in examples(name) if not each[-1][1].get("if_version")]
-    for steps in [*one_of_each_form(usable), *usable[1:3]]:
+    forms = one_of_each_form(usable)
+    for steps in [*forms, *(each for each in usable[1:3] if each not in forms)]:
         async with inventory_with((), partitions=2) as client:
             ids = {}
             for done, (method, arguments) in enumerate(steps):

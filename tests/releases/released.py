@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -15,17 +14,19 @@ REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""
 
 
-@cache
 def extract(commit: str, directories: pytest.TempPathFactory) -> Path:
     """Return a directory with the package of a release, or skip the test.
 
     Tests share the directory, so that each release is compiled only once.
     """
+    directory = directories.getbasetemp() / commit
+    if directory.exists():
+        return directory
     command = ["git", "-C", REPOSITORY, "archive", commit, "distinv"]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         pytest.skip(f"commit {commit} is not in the git history")
-    directory = directories.mktemp("release")
+    directory.mkdir()
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     return directory

@@ -47,7 +47,9 @@ def logged_events(data_dir: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_no_command_of_a_client_is_logged_after_its_revocation(tmp_path: Path) -> None:
+async def test_no_command_of_a_client_is_logged_after_its_revocation(
+    tmp_path: Path, quick_program: tuple[str, str]
+) -> None:
     """The leader is killed as soon as it has accepted the revocation and denied the client.
 
     The client keeps trying, whether or not the other servers have the revocation yet.
@@ -75,7 +77,7 @@ async def test_no_command_of_a_client_is_logged_after_its_revocation(tmp_path: P
         revoked.set()
 
     async with (
-        ServerProcesses(3, key=key, directory=tmp_path) as servers,
+        ServerProcesses(3, key=key, directory=tmp_path, program=quick_program) as servers,
         servers.client("boss", timeout=TIMEOUT_S) as boss,
         InventoryClient(
             servers.cluster, key=credential, config=servers.config, timeout=TIMEOUT_S

@@ -26,8 +26,11 @@ async def test_alarm_with_zero_delay_can_be_rescheduled():
     assert not patience.cancelled_caught
 
 
-async def test_uvloop_cluster_survives_loss_of_leader():
-    async with ServerProcesses(backend="uvloop") as servers, servers.client(timeout=60) as client:
+async def test_uvloop_cluster_survives_loss_of_leader(quick_program):
+    async with (
+        ServerProcesses(backend="uvloop", program=quick_program) as servers,
+        servers.client(timeout=60) as client,
+    ):
         await client.put_item("MUG")
         await (await servers.leader()).kill()
         assert (await client.receive({"MUG": 1})).seq == 2

@@ -17,6 +17,7 @@ from time import perf_counter_ns
 from typing import Any
 
 import pytest
+from small_plans import SPLIT
 
 from distinv.config import Timing
 from distinv.election.api import (
@@ -334,9 +335,10 @@ def test_agreement_check_is_the_only_one_skipped_if_agrees_is_false() -> None:
         ElectionSuite.of(Silent, agrees=False)().test_without_faults_all_nominate_the_same(5)
 
 
-def test_suite_reports_a_safety_violation() -> None:
+def test_suite_reports_a_safety_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     """No election can violate safety, so the test injects a bug into the core instead."""
     suite = ElectionSuite.of(Bully)()
+    monkeypatch.setattr("distinv.testing.simulator.simulation.draw_plan", lambda *_, **__: SPLIT)
 
     def run_them_all() -> None:
         for seed in range(100):
@@ -391,8 +393,9 @@ def test_election_in_the_manual_passes_the_suite(name: str) -> None:
 def test_example_runs_the_suite_with_a_three_line_test_file(selected: str) -> None:
     lines = (EXAMPLE / "test_lowest_load_election.py").read_text("utf-8").splitlines()
     assert len([line for line in lines if line]) == 3
+    unused = ("-pno:cacheprovider", "-pno:hypothesispytest")
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q", "-k", selected, "."],
+        [sys.executable, "-m", "pytest", *unused, "-q", "-k", selected, "."],
         cwd=EXAMPLE,
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1"},
         capture_output=True,

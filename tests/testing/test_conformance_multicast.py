@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 import pytest
 from numbered import Begin, Numbered, decoder
+from small_plans import SPLIT
 
 from distinv.entry import NodeId
 from distinv.multicast.api import (
@@ -233,9 +234,10 @@ def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}
 
 
-def test_suite_reports_a_safety_violation() -> None:
+def test_suite_reports_a_safety_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     """No multicast can violate safety, so the test injects a bug into the core instead."""
     suite = MulticastSuite.of(fanout)()
+    monkeypatch.setattr("distinv.testing.simulator.simulation.draw_plan", lambda *_, **__: SPLIT)
 
     def run_them_all() -> None:
         for seed in range(100):

@@ -22,8 +22,9 @@ def failures(runs, **settings):
 
 
 @pytest.mark.parametrize("shared_log", [False, True])
-def test_simulations_that_end_with_a_restore_pass(shared_log):
-    assert set(failures(3, clients=2, shared_log=shared_log)) == {""}
+@pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
+def test_simulations_that_end_with_a_restore_pass(shared_log, runs):
+    assert set(failures(runs, clients=2, shared_log=shared_log)) == {""}
 
 
 @pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.sweep), True])

@@ -255,7 +255,7 @@ def test_generated_plan_settings_are_within_their_bounds() -> None:
 @pytest.mark.parametrize("name", BOUNDS)
 def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
     plan = calm_plan(events=2_000)
-    for value in BOUNDS[name]:
+    for value in set(BOUNDS[name]) - {getattr(plan, name)}:  # Other tests run the calm plan.
         run = plan.changed([f"{name}={value}"])
         run = evolve(run, duration_us=min(run.duration_us, 400 * MS), events=min(run.events, 2_000))
         outcome = simulate(5, plan=run)

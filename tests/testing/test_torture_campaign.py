@@ -8,11 +8,13 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import pytest
+from sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -380,7 +382,7 @@ def test_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
     assert not (disk.path / "file").exists()
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", sweep([signal.SIGTERM, signal.SIGINT], default=1))
 def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     """All servers are killed, even paused ones, and the mounts and the directory are removed."""
     command = [sys.executable, "-m", "distinv", "torture", "--servers", "2", "--json"]
@@ -394,7 +396,8 @@ def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals
     )
     log: list[Path] = []
     while not log or "pause" not in log[0].read_text("utf-8"):
-        assert ran.poll() is None, ran.communicate()
+        with suppress(subprocess.TimeoutExpired):
+            pytest.fail(f"the campaign ended early: {ran.communicate(timeout=0.02)}")
         log = list(tmp_path.glob("distinv-torture-*/faults.log"))
     ran.send_signal(number)
     out, _ = ran.communicate(timeout=30)

@@ -22,6 +22,7 @@ from distinv.api.json_values import plain
 from distinv.cli.files.questions import as_options
 from distinv.cli.main import main, make_parser
 from distinv.files.text_options import column_mapping
+from distinv.testing import MemoryCluster
 from distinv.web import make_app
 from distinv.web.files import ImportOptions, as_query
 
@@ -206,8 +207,8 @@ def test_advice_works_in_a_shell(case, store, run, tmp_path):
 
 @every_case
 @pytest.mark.anyio
-async def test_advice_works_over_http(case, distinv_cluster):
-    async with distinv_cluster.client("web") as client:
+async def test_advice_works_over_http(case):
+    async with MemoryCluster(1) as cluster, cluster.client("web") as client:
         for step in stock_up(client, case):
             await step
         call = Caller(make_app(client, hosts=("localhost",)))

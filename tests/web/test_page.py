@@ -32,8 +32,11 @@ KEY = new_key()
 MUG = "/ui/article?sku=MUG"
 COUNT = "/ui/stocktake?id=1"
 
+both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
+"""For tests that involve timeouts, concurrent requests or the lifetime of a visitor's client."""
 
-@pytest.fixture(params=["asyncio", "trio"])
+
+@pytest.fixture(params=["asyncio"])
 def anyio_backend(request):
     return jumping_clock(request.param)
 
@@ -117,6 +120,7 @@ async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
     assert await shop.client.available("MUG") == 6
 
 
+@both_loops
 async def test_form_keeps_its_key_after_a_timeout(shop):
     shop.cluster.cut(*await shop.cluster.followers())
     lost = await shop.post(MUG, action="receive", quantity="3", key="a")
@@ -128,6 +132,7 @@ async def test_form_keeps_its_key_after_a_timeout(shop):
     assert await shop.client.available("MUG") == 8
 
 
+@both_loops
 async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     assert (await shop.post("/ui/stocktakes")).headers["location"] == COUNT
     async with anyio.create_task_group() as group:
@@ -224,6 +229,7 @@ async def test_other_sites_can_link_to_the_page_but_not_submit_forms(shop):
     assert await shop.client.available("MUG") == 5
 
 
+@both_loops
 async def test_visitor_has_the_name_and_rights_of_the_credential(shop):
     answer = await shop.sign_in(make_credential(KEY, make_claims("ramp", "read,receive")))
     assert {"HttpOnly", "Secure"} <= set(answer.headers["set-cookie"].split("; "))
@@ -241,6 +247,7 @@ async def test_visitor_has_the_name_and_rights_of_the_credential(shop):
     assert "not accepted" in await shop.text("/")
 
 
+@both_loops
 async def test_revoked_visitor_stays_locked_out_during_an_outage(shop):
     await shop.sign_in(make_credential(KEY, make_claims("ramp", "read")))
     await shop.client.revoke_credentials("ramp")
