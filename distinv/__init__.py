@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
     from distinv.api.query_builders import ReadOptions as ReadOptions
-    from distinv.client.admin.status import ClusterStatus as ClusterStatus
-    from distinv.client.admin.status import KnownServer as KnownServer
-    from distinv.client.admin.status import ServerStatus as ServerStatus
     from distinv.client.client import InventoryClient as InventoryClient
     from distinv.client.live import LiveStock as LiveStock
+    from distinv.client.status import ClusterStatus as ClusterStatus
+    from distinv.client.status import KnownServer as KnownServer
+    from distinv.client.status import ServerStatus as ServerStatus
     from distinv.config import Config as Config
     from distinv.config import FaultSettings as FaultSettings
     from distinv.config import Limits as Limits
@@ -131,7 +131,7 @@ else:
         "distinv.frontend.store": "InventoryStore",
         "distinv.client.client": "InventoryClient",
         "distinv.client.live": "LiveStock",
-        "distinv.client.admin.status": "ClusterStatus KnownServer ServerStatus",
+        "distinv.client.status": "ClusterStatus KnownServer ServerStatus",
         "distinv.config": "Config FaultSettings Limits Network Timing",
         "distinv.wire.key_file": "new_key",
         "distinv.errors": """

@@ -29,12 +29,6 @@ from distinv._util.eventloop import (
 from distinv._util.field_types import NUMBER_MAX
 from distinv.api.arguments import Timeout
 from distinv.client.admin.key_change import BuildRequest, KeyChange
-from distinv.client.admin.status import (
-    ClusterStatus,
-    KnownServer,
-    cluster_status,
-    known_servers,
-)
 from distinv.client.backend import ClientBackend, wrong_event_loop
 from distinv.client.backend import Tracer as Tracer
 from distinv.client.context import Context
@@ -42,6 +36,12 @@ from distinv.client.driver import ClientDriver, log_plugin_error
 from distinv.client.routing.connections import Connections
 from distinv.client.routing.servers import Dialed
 from distinv.client.session import ClientSession
+from distinv.client.status import (
+    ClusterStatus,
+    KnownServer,
+    cluster_status,
+    known_servers,
+)
 from distinv.config import SECOND, Config, Limits, lan, text_name
 from distinv.credentials import (
     SEEN,

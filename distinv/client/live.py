@@ -23,9 +23,9 @@ from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
-from distinv.client.admin.status import UNREACHABLE, KnownServer
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
+from distinv.client.status import UNREACHABLE, KnownServer
 from distinv.errors import (
     ConfigError,
     DistinvError,

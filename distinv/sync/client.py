@@ -25,9 +25,9 @@ from distinv.api.stock_copy import StockCopy
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.client import client, live
-from distinv.client.admin.status import KnownServer
 from distinv.client.attempts import Attempts
 from distinv.client.loop_thread import LoopThread
+from distinv.client.status import KnownServer
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError

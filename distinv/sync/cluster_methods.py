@@ -6,8 +6,8 @@ import os
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from distinv.client.admin.status import ClusterStatus
 from distinv.client.client import InventoryClient
+from distinv.client.status import ClusterStatus
 from distinv.credentials import Claims, RevokedName
 from distinv.wire.messages import StatusReply
 

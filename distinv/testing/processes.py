@@ -38,7 +38,7 @@ import distinv
 from distinv import sync
 from distinv._util.eventloop import require_running_clock
 from distinv._util.platforms import require_posix
-from distinv.client.admin.status import SERVING
+from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.entry import NodeId

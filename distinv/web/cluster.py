@@ -11,7 +11,7 @@ from attrs import frozen
 
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.client.admin.status import ClusterStatus
+from distinv.client.status import ClusterStatus
 from distinv.credentials.rights import RIGHTS
 from distinv.web.operations import Call, operation
 from distinv.web.requests import HandOver, Promotion, Removal, Switch

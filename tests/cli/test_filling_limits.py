@@ -16,7 +16,7 @@ from distinv.cli.cluster import status
 from distinv.cli.cluster.limits import with_limits
 from distinv.cli.doctor.diagnosis import Finding, diagnose
 from distinv.cli.main import make_parser
-from distinv.client.admin.status import cluster_status
+from distinv.client.status import cluster_status
 from distinv.config import Config, Limits, lan
 from distinv.entry import Ballot
 from distinv.inventory.apply.machine import StateMachine

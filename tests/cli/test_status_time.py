@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from distinv.cli.cluster import status
-from distinv.client.admin.status import ClusterStatus
+from distinv.client.status import ClusterStatus
 
 DAY_US = 86_400_000_000
 

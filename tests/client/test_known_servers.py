@@ -8,9 +8,9 @@ import anyio
 import pytest
 from client_shop import Shop
 
-from distinv.client.admin.status import KnownServer, known_servers
 from distinv.client.client import InventoryClient
 from distinv.client.routing.servers import Server
+from distinv.client.status import KnownServer, known_servers
 from distinv.entry import NodeId
 from distinv.testing import jumping_clock
 from distinv.testing.cluster import MemoryCluster

@@ -14,7 +14,7 @@ import pytest
 
 from distinv import Cluster, InventoryClient, PluginError, hookimpl
 from distinv.cli.doctor.diagnosis import diagnose
-from distinv.client.admin.status import cluster_status
+from distinv.client.status import cluster_status
 from distinv.discovery.api import Discovery
 from distinv.election.api import Election
 from distinv.multicast.api import Multicast

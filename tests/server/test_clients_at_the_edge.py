@@ -10,10 +10,10 @@ import pytest
 from virtual_cluster import MS, CheckedServer, Till, VirtualCluster, level_of
 
 from distinv.api import calls, query_builders
-from distinv.client.admin.status import ClusterStatus, cluster_status, known_servers
 from distinv.client.context import Context
 from distinv.client.routing.servers import Dialed, host_and_port
 from distinv.client.session import ClientSession
+from distinv.client.status import ClusterStatus, cluster_status, known_servers
 from distinv.config import Timing
 from distinv.errors import LeaderUnreachable, NoServer
 from distinv.testing.virtual_network import Host

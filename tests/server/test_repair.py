@@ -8,7 +8,7 @@ from virtual_cluster import VirtualCluster, first_entry, level_of, shown, status
 
 from benchmarks.damaged_store import append
 from distinv.api import calls, query_builders
-from distinv.client.admin.status import store_problems
+from distinv.client.status import store_problems
 from distinv.config import SECOND
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply.machine import StateMachine

@@ -15,8 +15,8 @@ from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.errors import Unavailable
 
 if TYPE_CHECKING:
-    from distinv.client.admin.status import ClusterStatus, KeyStatus, KnownServer, ServerStatus
     from distinv.client.client import InventoryClient
+    from distinv.client.status import ClusterStatus, KeyStatus, KnownServer, ServerStatus
 
 COLUMNS = ("name", "role", "vote", "seq", "index", "lag", "quorum", "address", "state_digest")
 _OF_CONSENSUS = ("vote", "quorum")
@@ -86,7 +86,7 @@ async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, b
 
 
 def show(found: ClusterStatus, *, digest: bool = False) -> None:
-    from distinv.client.admin.status import size_text
+    from distinv.client.status import size_text
 
     say(headline(found))
     columns = (*COLUMNS, "digest") if digest else COLUMNS

@@ -10,7 +10,7 @@ from distinv._util.hosts import format_address
 from distinv.cli.cluster.status import describe_key
 from distinv.cli.doctor.beacon_listener import Observations, SeenServer
 from distinv.client.admin.plugin_differences import chosen_plugins, missing_plugins, mixed_plugins
-from distinv.client.admin.status import (
+from distinv.client.status import (
     cluster_status,
     describe_unchecked,
     describe_use,

@@ -11,8 +11,8 @@ import anyio
 from distinv.cli.cluster.status import describe_transports
 from distinv.cli.doctor.diagnosis import Finding, note
 from distinv.cli.options import client_transport_of, config_of, secret_of
-from distinv.client.admin.status import KnownServer
 from distinv.client.client import InventoryClient
+from distinv.client.status import KnownServer
 from distinv.errors import DistinvError
 from distinv.transport.api import Address
 from distinv.wire.messages import StatusReply

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import TypeAlias
 
-from distinv.client.admin.status import UNREACHABLE, ClusterStatus, KeyStatus
 from distinv.client.driver import LOGGER
+from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_box

@@ -11,7 +11,7 @@ import shutil
 
 import anyio
 
-from distinv.client.admin.status import SERVING
+from distinv.client.status import SERVING
 from distinv.config import Limits
 from distinv.core.bootstrap import odd_voters
 from distinv.entry import NodeId

@@ -1,4 +1,7 @@
-"""The status of a cluster, assembled from the replies of its servers."""
+"""The status of a cluster, assembled from the replies of its servers.
+
+Released pickles name this module, so it cannot move.
+"""
 
 from __future__ import annotations
 
