@@ -10,6 +10,7 @@ import pytest
 
 from distinv.api import query_builders
 from distinv.api.watching import Watch
+from distinv.config import Limits
 from distinv.core.events import ServerState
 from distinv.core.progress import Mode
 from distinv.entry import (
@@ -28,7 +29,7 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
-from distinv.testing.fuzzing.bounds import endpoint_sizes
+from distinv.testing.fuzzing.bounds import endpoint_tables
 from distinv.testing.fuzzing.registry import TARGETS
 from distinv.testing.fuzzing.targets.inbox import Insider
 from distinv.testing.fuzzing.targets.snapshots import forged, head_of, opened, sample_store
@@ -243,7 +244,7 @@ def test_datagram_with_many_snapshot_requests_gets_only_one_chunk() -> None:
     scenario.send(SnapshotPull(b"", 0, 0))
     scenario.turn()
     scenario.send(*[SnapshotPull(b"", 0, 0)] * 500)
-    kept = endpoint_sizes(scenario.engine.endpoint)["link bytes"]
+    kept = endpoint_tables(scenario.engine.endpoint, Limits())["link bytes"].size
     assert limits.snapshot_chunk_bytes < kept < 2 * limits.snapshot_chunk_bytes
 
 

@@ -137,8 +137,7 @@ class HostileServers(Fuzz):
                     pass
         while len(self._open) < 8:
             self._submit()
-        sizes = bounds.session_sizes(client.session)
-        bounds.check(sizes, bounds.session_bounds(self.net.config.limits))
+        bounds.check(bounds.session_tables(client.session, self.net.config.limits))
         if self._fed % 2_048 == 0:
             self._introduce()
         return len(ended)
@@ -160,7 +159,7 @@ class HostileServers(Fuzz):
         assert len(self._open) == len(self.client.session._calls) + len(self.client.completions)
 
     def sizes(self) -> dict[str, int]:
-        return bounds.session_sizes(self.client.session)
+        return bounds.sizes(bounds.session_tables(self.client.session, self.net.config.limits))
 
 
 TARGETS = (

@@ -108,7 +108,7 @@ class ServerFuzz(Fuzz):
         node.check()
         self._fed += 1
         if self._fed % TURN_EVERY == 0:
-            bounds.check(ServerFuzz.sizes(self), bounds.engine_bounds(self.net.config.limits))
+            bounds.check(self._tables())
             self.victim.wake()
             long = self._pauses.random() < 0.01
             self.net.run(_LONG_PAUSE_US if long else self._pauses.choice(_PAUSES_US))
@@ -142,11 +142,15 @@ class ServerFuzz(Fuzz):
         engine = self.victim.engine
         engine.endpoint.check()
         engine.client_handler.drop_idle_clients(0)
-        bounds.check(self.sizes(), bounds.engine_bounds(self.net.config.limits))
+        bounds.check(self._tables())
 
     def sizes(self) -> dict[str, int]:
-        kept = len(self.victim.snapshots._data)
-        return {**bounds.engine_sizes(self.victim.engine), "snapshot bytes": kept}
+        return bounds.sizes(self._tables())
+
+    def _tables(self) -> dict[str, bounds.Table]:
+        limits = self.net.config.limits
+        kept = bounds.Table(len(self.victim.snapshots._data), limits.snapshot_bytes_max)
+        return {**bounds.engine_tables(self.victim.engine, limits), "snapshot bytes": kept}
 
 
 # --- without the key ----------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from distinv import config
 from distinv.entry import ClusterId, NodeId
-from distinv.testing.fuzzing.bounds import endpoint_bounds, endpoint_sizes
+from distinv.testing.fuzzing import bounds
 from distinv.testing.fuzzing.inputs.corpus import captured
 from distinv.testing.fuzzing.inputs.mutation import EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
@@ -218,9 +218,7 @@ class Links(Fuzz):
 
     def check(self) -> None:
         """Assert that the endpoint is within its limits and still serves a well-behaved peer."""
-        sizes = endpoint_sizes(self._victim)
-        for name, bound in endpoint_bounds(self._limits).items():
-            assert sizes[name] <= bound, f"{name}: size {sizes[name]} exceeds the limit {bound}"
+        bounds.check(bounds.endpoint_tables(self._victim, self._limits), slack=0)
         honest, address = self._endpoint(100 + self._fed), ("10.0.0.3", 3)
         honest.connect(self._victim.self_id, VICTIM, self.now)
         honest.send(self._victim.self_id, b"works", self.now)
@@ -236,10 +234,10 @@ class Links(Fuzz):
         self._victim.take_events()
 
     def sizes(self) -> dict[str, int]:
-        sizes = endpoint_sizes(self._victim)
-        assert sizes["unasked"] <= endpoint_bounds(self._limits)["unasked"]
-        tables = {name: sizes[name] for name in ("peers", "noticed", "touched")}
-        return tables | {"bytes": sizes["link bytes"]}
+        tables = bounds.endpoint_tables(self._victim, self._limits)
+        bounds.check({"unasked": tables["unasked"]}, slack=0)
+        sizes = {name: tables[name].size for name in ("peers", "noticed", "touched")}
+        return sizes | {"bytes": tables["link bytes"].size}
 
 
 TARGETS = (
