@@ -176,7 +176,9 @@ def test_blocked_log_output_does_not_stall_the_server(
 ) -> None:
     """A blocking write to a full pipe would stop the event loop."""
     short_exit = "import distinv.cli.serving.background as b; b.FLUSH_TIMEOUT_S = 0.2"
-    program = ("-c", short_exit + quick_program[1])
+    # A stalled server, or one that prints a traceback, would block this test forever.
+    deadline = f"import signal; signal.alarm({4 * DEADLINE_S}); "
+    program = ("-c", deadline + short_exit + quick_program[1])
     with serving(tmp_path, "--json", "--log-level", "debug", program=program) as process:
         assert process.stderr is not None
         writer = os.open(f"/proc/{process.pid}/fd/2", os.O_WRONLY | os.O_NONBLOCK)
