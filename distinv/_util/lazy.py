@@ -17,9 +17,12 @@ def export_lazily(namespace: dict[str, Any], exports: dict[str, str]) -> None:
     def load(name: str) -> object:
         if name not in sources:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        if sources[name] == package:
-            return import_module(f"{package}.{name}")
-        namespace[name] = getattr(import_module(sources[name]), name)
+        try:
+            if sources[name] == package:
+                return import_module(f"{package}.{name}")
+            namespace[name] = getattr(import_module(sources[name]), name)
+        except AttributeError as error:  # `from package import name` would discard this error.
+            raise ImportError(f"cannot load {package}.{name}: {error}") from error
         return namespace[name]
 
     namespace.update(
