@@ -39,7 +39,7 @@ def reply(*uses: LimitUse, applied: int = 9) -> StatusReply:
 
 
 def about_limits(*replies: StatusReply) -> list[Finding]:
-    return [each for each in diagnose("shop", replies) if "the limit " in each.text]
+    return [each for each in diagnose("shop", replies) if "raise the limit " in each.text]
 
 
 def limited(**limits: Any) -> Config:
