@@ -12,7 +12,7 @@ import pytest
 
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import ConfigError
-from distinv.wire.key_file import load_key, load_secret, new_key
+from distinv.wire.key_file import fingerprint_of, load_key, load_secret, new_key
 from distinv.wire.keyring import make_credential
 
 KEY = bytes(range(32))
@@ -126,3 +126,16 @@ def test_world_readable_key_file_logs_a_warning(
         assert not caplog.records
         load_secret(written(tmp_path, TEXT.encode(), 0o644))
     assert "chmod 600" in caplog.text
+
+
+def test_credential_in_place_of_a_path_is_rejected_without_being_quoted() -> None:
+    with pytest.raises(ConfigError, match="but got a credential") as raised:
+        load_secret(TEXT)
+    assert TEXT.split()[-1] not in str(raised.value)
+
+
+def test_fingerprint_of_accepts_a_key_a_file_or_a_fingerprint(tmp_path: Path) -> None:
+    fingerprint = fingerprint_of(KEY)
+    assert fingerprint != fingerprint_of(bytes(32))
+    assert fingerprint_of(str(written(tmp_path, KEY))) == fingerprint
+    assert fingerprint_of("ABCDEF01") == "abcdef01"
