@@ -38,7 +38,9 @@ _STOCK = {
     "84879": ("Painted bird ornament", 320),
     "85123A": ("Hanging heart holder", 180),
 }
-"""The name and the opening quantity of each item."""
+"""The name and the opening quantity of each item. The SKUs and names are adapted from Online
+Retail (Daqing Chen, UCI Machine Learning Repository, CC BY 4.0).
+"""
 _REORDER_POINT = 20
 _DOWNTIME_S = 15
 _POLL_S = 0.1
