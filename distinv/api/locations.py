@@ -77,9 +77,12 @@ def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
             warnings.warn(message, LocationReopenedWarning, stacklevel=_frames_to_caller())
 
 
+_METHOD_PACKAGES = ("distinv.api", "distinv.frontend")
+
+
 def _frames_to_caller() -> int:
-    """Return the `stacklevel` of the first frame outside this package."""
+    """Return the `stacklevel` of the first frame outside the public method."""
     level, frame = 0, inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__package__") == __package__:
+    while frame is not None and frame.f_globals.get("__package__") in _METHOD_PACKAGES:
         level, frame = level + 1, frame.f_back
     return level

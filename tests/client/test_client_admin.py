@@ -113,7 +113,7 @@ def test_cancelled_admin_request_reports_unknown_outcome() -> None:
     """This is the case of Ctrl-C during `distinv leave`."""
     admin = AdminCall("leave")
     admin.send()
-    (order,) = admin.calls.all()
+    (order,) = admin.calls.open.values()
     assert isinstance(order, PendingRead)
     assert isinstance(admin.reads.detach(order), OutcomeUnknown)
     read = admin.calls.get(admin.reads.submit(b"", True, 0, MINUTE))
