@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.parametrize("transport", ["tcp", pytest.param("udp", marks=pytest.mark.sweep)])
+@pytest.mark.sweep
 def test_demo_json_report_has_no_problems(distinv: CommandLine, transport: str) -> None:
     ran = distinv(
         *("demo", "--orders", "300", "--election", "ring", "--loss", "0.02", "--json"),
@@ -46,6 +47,7 @@ def test_demo_prints_its_progress_and_verdict(distinv: CommandLine) -> None:
     assert re.search(r"^server-1 +leader +\d+ +[0-9a-f]{16}$", ran.out, re.MULTILINE)
 
 
+@pytest.mark.sweep
 def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "distinv", "demo", "--web"],

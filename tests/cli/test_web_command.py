@@ -63,6 +63,7 @@ def address(quick_program: tuple[str, str]) -> Iterator[str]:
     [("^/(ship|levels)$", 2), pytest.param("", len(OPERATIONS) - 1, marks=pytest.mark.sweep)],
     ids=["two operations", "all operations"],
 )
+@pytest.mark.sweep
 def test_web_conforms_to_its_openapi_document(
     address: str, paths: str, tested: int, tmp_path: Path
 ) -> None:

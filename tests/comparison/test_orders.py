@@ -161,6 +161,7 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> History:
 
 
 @pytest.mark.parametrize("name", STOCK_SYSTEMS)
+@pytest.mark.sweep
 def test_systems_have_the_same_history_and_ship_atomically(name: str, history: History) -> None:
     system = STOCK_SYSTEMS[name]
     if system.missing():

@@ -66,12 +66,14 @@ def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
     assert found["memory_mb"]["full"]["min"] > 0
 
 
+@pytest.mark.sweep
 def test_gap_benchmark_measures_leader_kill(run: Run) -> None:
     gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
     assert gaps["killed"]["median"] > 0
     assert 0 in gaps["usual"]["per_s"]
 
 
+@pytest.mark.sweep
 def test_curve_reports_every_point() -> None:
     """Call `measure` directly, because `main` fails if a slow machine yields an empty round."""
     options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1"])
@@ -84,12 +86,14 @@ def test_curve_reports_every_point() -> None:
 
 
 @pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
+@pytest.mark.sweep
 def test_every_start_order_bootstraps_one_cluster(run: Run, runs: int) -> None:
     found = run("births", "--runs", runs, "--side-by-side", runs)["births"]
     assert (found["runs"], found["good"], found["problems"]) == (runs, runs, [])
     assert found["born_s"].keys() == set(["within 50 ms", "500 ms apart", "one late"][:runs])
 
 
+@pytest.mark.sweep
 def test_lagging_server_catches_up_from_snapshot(run: Run) -> None:
     found = run("come-back", "--commands", "400", "--keep", "5")["come_back"]
     assert found["by_snapshot"]
@@ -116,6 +120,7 @@ def test_rolling_restart_fails_no_calls(run: Run) -> None:
 
 
 @pytest.mark.parametrize("switches", [1, pytest.param(8, marks=pytest.mark.sweep)])
+@pytest.mark.sweep
 def test_switches_and_leader_kills_fail_no_calls(
     run: Run, switches: int, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -186,6 +191,7 @@ def test_sizing_separates_measured_from_extrapolated_figures(
 
 
 @pytest.mark.parametrize("streams", [20, pytest.param(1_000, marks=pytest.mark.sweep)])
+@pytest.mark.sweep
 def test_all_event_streams_get_every_sale(
     run: Run, streams: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

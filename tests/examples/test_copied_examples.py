@@ -111,6 +111,7 @@ def run_suites(directory: Path, selection: dict[str, str]) -> None:
     assert set(re.findall(r"^(\w+)/.* PASSED", done.stdout, re.MULTILINE)) == set(selection)
 
 
+@pytest.mark.sweep
 def test_copied_plugins_pass_a_part_of_their_suites(tmp_path: Path) -> None:
     run_suites(tmp_path, PLUGINS)
 

@@ -90,6 +90,7 @@ def test_flash_sale(run_example: RunExample) -> None:
     assert len(report["servers"]) == 3
 
 
+@pytest.mark.sweep
 def test_online_retail_survives_leader_kill(run_example: RunExample, tmp_path: Path) -> None:
     report = run_example(
         *(online_retail, tmp_path / "sample.csv", "--sample", SAMPLE_INVOICES),
@@ -142,6 +143,7 @@ def test_lost_majority_example_recovers_from_both_outages(
     assert len(report["servers"]) == 3
 
 
+@pytest.mark.sweep
 def test_flash_sale_with_baskets_accounts_for_every_unit(run_example: RunExample) -> None:
     report = run_example(
         *(flash_sale_baskets, "--terminals", 16, "--units", 6),
@@ -163,6 +165,7 @@ def test_abandoned_carts_expire_identically_on_all_servers(run_example: RunExamp
     assert len(report["servers"]) == 3
 
 
+@pytest.mark.sweep
 def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -> None:
     report = run_example(stocktake, "--articles", 200, "--differences", 20, "--terminals", 3)
     assert (report["articles"], report["differences"]) == (200, 20)
@@ -171,6 +174,7 @@ def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -
     assert first != then
 
 
+@pytest.mark.sweep
 def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> None:
     report = run_example(
         offline_till, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
@@ -181,6 +185,7 @@ def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> N
     assert report["met"] < report["parked_orders"]
 
 
+@pytest.mark.sweep
 def test_nightly_import_completes_after_kill_and_rerun(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -193,6 +198,7 @@ def test_nightly_import_completes_after_kill_and_rerun(
     assert report["from_the_killed_run"] + report["from_the_second_run"] == 5_000
 
 
+@pytest.mark.sweep
 def test_two_clusters_with_the_same_name_either_warn_or_merge(run_example: RunExample) -> None:
     report = run_example(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
@@ -235,6 +241,7 @@ def test_usage_error_prints_message_without_traceback(
     assert "Traceback" not in stderr
 
 
+@pytest.mark.sweep
 def test_till_sells_through_reference_servers(tmp_path: Path) -> None:
     """Both scripts run on asyncio and on trio."""
     cluster = f"shop-{secrets.token_hex(4)}"

@@ -69,6 +69,7 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 @pytest.mark.anyio
+@pytest.mark.sweep
 async def test_old_client_computes_correct_stock_with_a_newer_server(release: Path) -> None:
     async with ServerProcesses(1, program=(str(HERE / "later_server.py"),)) as servers:
         arguments = servers.cluster, str(servers.servers[0].place.bind)
@@ -84,6 +85,7 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("release", [*RELEASES.values()][1:], indirect=True)
+@pytest.mark.sweep
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
@@ -115,6 +117,7 @@ async def test_old_live_stock_stays_correct_while_new_operations_run(
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("release", [RELEASES[3]], indirect=True)
+@pytest.mark.sweep
 async def test_rolling_upgrade_without_the_option_keeps_a_limit(
     release: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

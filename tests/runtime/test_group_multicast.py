@@ -185,6 +185,7 @@ def test_each_cluster_has_its_own_multicast_group() -> None:
     assert group_of("shop", key, chosen) == ("239.192.0.7", 5000)
 
 
+@pytest.mark.sweep
 def test_group_multicast_works_between_hosts() -> None:
     """The servers share a switch, bind to all addresses and have no multicast route."""
     try:

@@ -49,6 +49,7 @@ def network_of(kind: str) -> Iterator[list[Place]]:
 
 
 @pytest.mark.parametrize("kind", sweep(PREFIXES, default=1))
+@pytest.mark.sweep
 def test_servers_and_clients_find_each_other_and_sell_through_a_kill(kind: str) -> None:
     """One till is given no address. The other is given only the leader, and learns the rest."""
     prefix = PREFIXES[kind]

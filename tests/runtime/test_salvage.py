@@ -97,6 +97,7 @@ def outcome_of(shop, right, data, folder):
     return "recount" if found.recount else "history lost" if found.lost else "whole"
 
 
+@pytest.mark.sweep
 def test_random_damage(shop, path, tmp_path):
     random, right, outcomes = Random(1), contents(path), Counter()
     for faults in [1, 4, 12] * 8:

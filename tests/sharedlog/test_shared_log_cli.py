@@ -55,6 +55,7 @@ async def test_demo_survives_killed_server_and_log_service_failover(kind):
     assert demo.returncode == 0
 
 
+@pytest.mark.sweep
 async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
@@ -82,6 +83,7 @@ async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, dist
 
 
 @pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
+@pytest.mark.sweep
 async def test_short_torture_campaign_passes_on_nats():
     command = (
         *(sys.executable, "-m", "distinv"),

@@ -35,6 +35,7 @@ def torture(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, A
     return status, json.loads(capsys.readouterr().out.splitlines()[-1])
 
 
+@pytest.mark.sweep
 def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     history = tmp_path / "history.jsonl"
     status, report = torture(
@@ -89,6 +90,7 @@ def test_torture_passes_with_reconfigurations(
 @pytest.mark.parametrize(
     "option", ["--transport", pytest.param("--client-transport", marks=pytest.mark.sweep)]
 )
+@pytest.mark.sweep
 def test_torture_over_tcp_reports_the_sockets_that_the_servers_used(
     capsys: pytest.CaptureFixture[str], option: str
 ) -> None:
@@ -268,6 +270,7 @@ def network() -> Any:
 @pytest.mark.parametrize(
     "more", [(), pytest.param(("--transport", "tcp"), marks=pytest.mark.sweep)]
 )
+@pytest.mark.sweep
 def test_torture_campaign_passes_in_network_namespaces(
     capsys: pytest.CaptureFixture[str], more: tuple[str, ...]
 ) -> None:
@@ -334,6 +337,7 @@ def received(network: Namespaces, listener: int, speaker: int) -> str:
     return " ".join(word.removesuffix(mark) for word in words if word.endswith(mark))
 
 
+@pytest.mark.sweep
 def test_namespace_faults_block_the_expected_traffic(network: Namespaces) -> None:
     assert received(network, 1, 0) == "all direct"
     network.cut_one_way(0, "mute", 1)
@@ -383,6 +387,7 @@ def test_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", sweep([signal.SIGTERM, signal.SIGINT], default=1))
+@pytest.mark.sweep
 def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     """All servers are killed, even paused ones, and the mounts and the directory are removed."""
     command = [sys.executable, "-m", "distinv", "torture", "--servers", "2", "--json"]
@@ -419,6 +424,7 @@ def _command_lines() -> list[str]:
     return found
 
 
+@pytest.mark.sweep
 def test_checker_handles_a_long_history() -> None:
     """A quadratic checker would take minutes for these 20,000 calls."""
     from test_torture_checker import call, done, lines
@@ -437,6 +443,7 @@ def test_checker_handles_a_long_history() -> None:
     assert check(calls).problems == ()
 
 
+@pytest.mark.sweep
 def test_torture_detects_an_injected_bug(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

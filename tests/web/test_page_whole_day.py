@@ -143,6 +143,7 @@ def sales(tmp_path):
     ]
 
 
+@pytest.mark.sweep
 def test_a_whole_day_ends_with_the_calculated_stock(day, sales, tmp_path):
     sold = Counter()
     for line in sales:
