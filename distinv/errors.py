@@ -365,8 +365,8 @@ class Overloaded(Unavailable):
 class OutcomeUnknown(DistinvError, TimeoutError):
     """The command may have been applied. Use `resolve(error.idempotency_key)` to find out.
 
-    The outcome stays unknown until you get a receipt or a rejection. If a retry with the same key
-    fails in any other way, it also raises `OutcomeUnknown`, with the new failure as `__cause__`.
+    If you chose the key, resend the command instead; see "Unknown outcomes" in the manual. After a
+    failed retry, `__cause__` is the new failure.
 
     Attributes:
         idempotency_key: The key to pass to `resolve`.

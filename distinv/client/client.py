@@ -93,15 +93,9 @@ class InventoryClient(AsyncInventory):
     `asyncio.run`, raises `WrongEventLoop` without sending anything.
 
     Every command accepts the keywords in `CommandOptions`, and every query those in `ReadOptions`.
-    A call returns its result or raises one of these errors:
-
-    - `Rejected`, `NotFound` or `InvalidRequest` if the inventory rejects it.
-    - `Unavailable` if it was definitely not applied.
-    - `OutcomeUnknown` if it may have been applied. Pass the error's `idempotency_key` to `resolve`.
-      If you retry with that key, from any client in this process, every failure is also reported
-      as `OutcomeUnknown` until a call returns a receipt or is rejected.
-    - `PermissionDenied` or `VersionMismatch` if the servers do not accept the client's key,
-      credential or protocol version.
+    A failed command raises `Refused`, `Unavailable` or `OutcomeUnknown`; see "Errors" in the
+    manual. `PermissionDenied` or `VersionMismatch` can also mean that the servers do not accept the
+    client's key, credential or protocol version.
 
     Args:
         cluster_name: Name of the cluster.

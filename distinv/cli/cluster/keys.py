@@ -23,7 +23,7 @@ def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "keygen",
         help="generate a cluster key",
-        description="Generate a random cluster key, to be shared by every server and client. "
+        description="Generate a random cluster key, for servers and administrators. "
         "Anyone who has the key has all rights.",
     )
     parser.add_argument(

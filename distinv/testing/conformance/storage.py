@@ -65,9 +65,9 @@ _needs_fork = pytest.mark.skipif(
 class StorageSuite(Suite):
     """Conformance tests for a storage plugin.
 
-    Storage is the only kind of plugin that can make a cluster unsafe. A record that it reports as
-    durable counts as a vote or as a replica of a client's write, and must never be lost. The tests
-    therefore concentrate on crashes and other failures.
+    A faulty storage can make a cluster unsafe. A record that it reports as durable counts as a vote
+    or as a replica of a client's write, and must never be lost. The tests therefore concentrate on
+    crashes and other failures.
     """
 
     factory: ClassVar[StorageFactory]
