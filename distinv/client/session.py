@@ -238,7 +238,8 @@ class ClientSession:
         `progress` and `long_polls` describe `old` when it was last idle. Apart from those, only
         values that are valid at every instruction are taken from it.
         """
-        self._endpoint.stats = old._endpoint.stats
+        for name, value in asdict(old._endpoint.stats).items():
+            setattr(self._endpoint.stats, name, value)  # The endpoint's parts share this object.
         self.traffic.has_results = old.traffic.has_results
         self.traffic.history.succeed(old.traffic.history)
         self._stream.succeed(old._stream, progress)

@@ -29,6 +29,7 @@ from distinv.testing.ports import free_port
 from distinv.transport.api import Address
 from distinv.transport.udp import UdpTransport
 from distinv.wire.messages import Reply
+from distinv.wire.stream import StreamWriter
 
 STOCK = 100_000
 
@@ -155,6 +156,22 @@ def test_interrupted_command_without_key_is_applied_once_and_watches_continue(
         interrupt_in(function, lambda: client.available("MUG"), press_ctrl_c)
         stock.wait(client.put_item(function).version)
         assert stock.available("MUG") == STOCK - sold
+
+
+def test_link_resets_are_still_counted_after_ctrl_c(
+    client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    push, is_full = StreamWriter.push, iter([True])
+
+    def push_unless_full(stream: StreamWriter, body: bytes) -> bool:
+        return not (b"overflow" in body and next(is_full, False)) and push(stream, body)
+
+    monkeypatch.setattr(StreamWriter, "push", push_unless_full)
+    before = client.counters()
+    interrupt_in("Endpoint.flush", lambda: client.available("MUG"), press_ctrl_c)
+    client.available("MUG")
+    client.ship({"MUG": 1}, note="overflow")
+    assert client.counters()["resets"] > before["resets"]
 
 
 def test_timeout_from_signal_handler_is_not_taken_for_a_network_error(
