@@ -284,6 +284,23 @@ def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen)
     expect(quantity(screen, "Cup")).to_have_value("1")
 
 
+def test_duplicated_tab_does_not_book_the_queue_again(shop, screen):
+    screen.context.route(
+        "**/ui/scan", lambda r: r.abort() if r.request.post_data else r.continue_()
+    )
+    screen.get_by_label("Delivery note").fill("DN-TWINS")
+    for _ in range(2):
+        screen.keyboard.type("\nMUG\n")
+        screen.get_by_role("button", name="Book the delivery").click()
+    with screen.expect_popup() as opened:
+        screen.evaluate("void open(location.href)")  # The new tab gets a copy of the storage.
+    expect(opened.value.locator("#bookings b")).to_have_text(["Waiting"] * 2)
+    screen.context.unroute_all(behavior="wait")
+    for tab in screen, opened.value:
+        expect(tab.locator("#bookings b")).to_have_text(["Booked"] * 2)
+    assert [entry.delta for entry in shop.client.ledger(reference="DN-TWINS")] == [1, 1]
+
+
 @pytest.mark.sweep
 def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):
     keyboard = screen.keyboard

@@ -30,7 +30,9 @@ function unsentScans(list) {
   return [...counts].map(([code, count]) => `${count} × ${code}`);
 }
 
-const hasLines = (list) => list.steps.some((step) => step.code) || /(^|&)quantity\./.test(list.fields);
+const hasSentLines = (list) => /(^|&)quantity\./.test(list.fields);
+const hasLines = (list) => list.steps.some((step) => step.code) || hasSentLines(list);
+const newKey = () => `page-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
 const kindSteps = (list) => list.steps.filter((step) => step.do?.startsWith("kind "));
 
 function runScanScreen(form) {
@@ -77,7 +79,8 @@ function runScanScreen(form) {
 
   function queueBooking() {
     if (!firstWaiting()) forgetBooked();
-    draft.steps.push({ do: "book" });
+    // A duplicated tab sends the queue too, so a list that has no key yet must get it now.
+    draft.steps.push({ do: "book", key: hasSentLines(draft) ? null : newKey() });
     bookings.push(Object.assign(draft, { status: "waiting", problem: "" }));
     watchedUntil = Date.now() + SAME_CUSTOMER_MS;
     // The server gives the new list its key together with the first line.
@@ -126,6 +129,11 @@ function runScanScreen(form) {
     const [step] = list.steps;
     const end = list.steps.findIndex((each, at) => !each.code || at === SCANS_PER_REQUEST);
     const scans = list.steps.slice(0, end < 0 ? undefined : end).map((each) => each.code);
+    if (step.key) {
+      const fields = new URLSearchParams(list.fields);
+      fields.set("key", step.key);
+      list.fields = fields.toString();
+    }
     const sent = list.fields;
     const body = new URLSearchParams(`${sent}&${new URLSearchParams({ code: scans.join("\n"), do: step.do || "" })}`);
     const { status, page, view, address } = await load(url, { method: "POST", body }, TIMEOUT_MS);
