@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from command_line import CommandLine
 
 
-@pytest.mark.parametrize("transport", ["tcp", pytest.param("udp", marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("transport", ["tcp", "udp"])
 @pytest.mark.sweep
 def test_demo_json_report_has_no_problems(distinv: CommandLine, transport: str) -> None:
     ran = distinv(

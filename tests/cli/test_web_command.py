@@ -60,7 +60,7 @@ def address(quick_program: tuple[str, str]) -> Iterator[str]:
 
 @pytest.mark.parametrize(
     ("paths", "tested"),
-    [("^/(ship|levels)$", 2), pytest.param("", len(OPERATIONS) - 1, marks=pytest.mark.sweep)],
+    [("", len(OPERATIONS) - 1)],
     ids=["two operations", "all operations"],
 )
 @pytest.mark.sweep

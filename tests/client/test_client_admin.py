@@ -116,6 +116,6 @@ def test_cancelled_admin_request_reports_unknown_outcome() -> None:
     (order,) = admin.calls.open.values()
     assert isinstance(order, PendingRead)
     assert isinstance(admin.reads.detach(order), OutcomeUnknown)
-    read = admin.calls.get(admin.reads.submit(b"", True, 0, MINUTE))
+    read = admin.calls.open.get(admin.reads.submit(b"", True, 0, MINUTE))
     assert isinstance(read, PendingRead)
     assert admin.reads.detach(read) is None

@@ -85,7 +85,7 @@ def test_curve_reports_every_point() -> None:
     assert any(row["per_s"]["median"] > 0 for row in rows)
 
 
-@pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("runs", [3])
 @pytest.mark.sweep
 def test_every_start_order_bootstraps_one_cluster(run: Run, runs: int) -> None:
     found = run("births", "--runs", runs, "--side-by-side", runs)["births"]
@@ -119,7 +119,7 @@ def test_rolling_restart_fails_no_calls(run: Run) -> None:
     assert len(found["digests"]) == 1
 
 
-@pytest.mark.parametrize("switches", [1, pytest.param(8, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("switches", [8])
 @pytest.mark.sweep
 def test_switches_and_leader_kills_fail_no_calls(
     run: Run, switches: int, capfd: pytest.CaptureFixture[str]
@@ -190,7 +190,7 @@ def test_sizing_separates_measured_from_extrapolated_figures(
     assert "minutes for verify, from 10 orders" in capfd.readouterr().out
 
 
-@pytest.mark.parametrize("streams", [20, pytest.param(1_000, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("streams", [1_000])
 @pytest.mark.sweep
 def test_all_event_streams_get_every_sale(
     run: Run, streams: int, monkeypatch: pytest.MonkeyPatch

@@ -9,7 +9,6 @@ from pathlib import Path
 import anyio
 import pytest
 from cluster_kit import DEADLINE_S, config_of_its_own, running
-from sweeps import sweep
 
 from distinv import Cluster, InventoryClient, new_key
 from distinv.testing.processes import Place, ServerProcesses
@@ -48,7 +47,7 @@ def network_of(kind: str) -> Iterator[list[Place]]:
             yield network.places
 
 
-@pytest.mark.parametrize("kind", sweep(PREFIXES, default=1))
+@pytest.mark.parametrize("kind", PREFIXES)
 @pytest.mark.sweep
 def test_servers_and_clients_find_each_other_and_sell_through_a_kill(kind: str) -> None:
     """One till is given no address. The other is given only the leader, and learns the rest."""

@@ -37,9 +37,7 @@ def distinv(capsys):
     return run
 
 
-@pytest.mark.parametrize(
-    "kind", [pytest.param("postgresql", marks=pytest.mark.sweep), "nats"], indirect=True
-)
+@pytest.mark.parametrize("kind", ["postgresql", "nats"], indirect=True)
 @pytest.mark.sweep
 async def test_demo_survives_killed_server_and_log_service_failover(kind):
     async with log_service(kind) as service:

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -87,9 +86,7 @@ def test_torture_passes_with_reconfigurations(
     assert report[count] >= 1
 
 
-@pytest.mark.parametrize(
-    "option", ["--transport", pytest.param("--client-transport", marks=pytest.mark.sweep)]
-)
+@pytest.mark.parametrize("option", ["--transport", "--client-transport"])
 @pytest.mark.sweep
 def test_torture_over_tcp_reports_the_sockets_that_the_servers_used(
     capsys: pytest.CaptureFixture[str], option: str
@@ -267,9 +264,7 @@ def network() -> Any:
         yield made
 
 
-@pytest.mark.parametrize(
-    "more", [(), pytest.param(("--transport", "tcp"), marks=pytest.mark.sweep)]
-)
+@pytest.mark.parametrize("more", [(), ("--transport", "tcp")])
 @pytest.mark.sweep
 def test_torture_campaign_passes_in_network_namespaces(
     capsys: pytest.CaptureFixture[str], more: tuple[str, ...]
@@ -386,7 +381,7 @@ def test_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
     assert not (disk.path / "file").exists()
 
 
-@pytest.mark.parametrize("number", sweep([signal.SIGTERM, signal.SIGINT], default=1))
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.sweep
 def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     """All servers are killed, even paused ones, and the mounts and the directory are removed."""

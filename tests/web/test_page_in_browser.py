@@ -173,10 +173,10 @@ def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
     assert shop.client.get_item("VASE").barcodes == ("5012345678900", "BOX-1", "BOX-2")
 
 
-@pytest.mark.parametrize("first", [0, pytest.param(1, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("first", [0, 1])
 @pytest.mark.sweep
 def test_every_view_fits_the_viewport_and_passes_axe(shop, page, first):
-    """The views alternate between two display settings, and the sweep swaps them."""
+    """The views alternate between two display settings, and `first` swaps them."""
     count = shop.client.open_count()
     shop.client.record_count(count, {"MUG": 1, "LONG": 0})
     paths = "/?", "/ui/article?sku=MUG", "/ui/stocktakes?", f"/ui/stocktake?id={count.id}&last=MUG"
