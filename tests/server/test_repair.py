@@ -167,6 +167,22 @@ def test_tie_is_decided_when_the_third_server_returns():
     shop.until_repaired(victim)
 
 
+def test_damaged_side_of_a_tie_is_kept_until_the_tie_is_decided():
+    shop = Shop()
+    victim, absent = shop.leader, shop.followers[0]
+    absent.crash(keep_store=True)
+    diverge(shop, victim)
+    shop.run(5 * SECOND)
+    damage_history(victim)
+    scrub_now(victim)
+    shop.run(5 * SECOND)
+    assert "damaged" in status(victim).store_problem
+    assert (withdrawn(victim), repairs(victim)) == (False, 0)
+    absent.start()
+    shop.until_repaired(victim)
+    assert (shop.mugs(), shop.ledger_error()) == (6, None)
+
+
 def test_tie_is_not_decided_by_a_copy_of_one_side():
     shop = Shop(3, voters=1, late=1, keep=2)
     diverge(shop, shop.leader)

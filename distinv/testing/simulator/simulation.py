@@ -253,6 +253,9 @@ class Simulation:
             return False
         self.world.note(wrong.name, "has its store discarded by the operator")
         wrong.discard_store()
+        # During the tie, no other server could take over from a store that is also damaged.
+        for client in self.cluster.clients:
+            client.retry_after_repair()
         return True
 
     def _check_end(self) -> None:

@@ -106,6 +106,7 @@ class SimClient(Process):
         self.winding_up = False
         self.final_done = False
         self.problems: list[str] = []
+        self._damage_problems: list[str] = []
 
     def start(self) -> None:
         world = self.world
@@ -320,6 +321,12 @@ class SimClient(Process):
         self.wind_up()
         self._final += pending
 
+    def retry_after_repair(self) -> None:
+        """Repeat the final calls if a damaged store refused them. They must now succeed."""
+        if self._damage_problems:
+            self.problems = [each for each in self.problems if each not in self._damage_problems]
+            self.write_and_read()
+
     def skip_setup(self) -> None:
         """Skip creating the catalog, for a client that joins late."""
         self._incarnation, self.winding_up, self.who = 1, True, self.name
@@ -394,6 +401,8 @@ class SimClient(Process):
                 self.wake(self.world.now + 5)
             elif completion.error is not None and not self._is_excused(completion.error):
                 self.problems.append(f"{self.who}: the final call failed: {completion.error!r}")
+                if isinstance(completion.error, StoreDamaged):
+                    self._damage_problems.append(self.problems[-1])
             self.final_done = not self._final
         else:
             self._call_later()
