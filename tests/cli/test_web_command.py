@@ -58,15 +58,8 @@ def address(quick_program: tuple[str, str]) -> Iterator[str]:
         process.terminate()
 
 
-@pytest.mark.parametrize(
-    ("paths", "tested"),
-    [("", len(OPERATIONS) - 1)],
-    ids=["two operations", "all operations"],
-)
 @pytest.mark.sweep
-def test_web_conforms_to_its_openapi_document(
-    address: str, paths: str, tested: int, tmp_path: Path
-) -> None:
+def test_web_conforms_to_its_openapi_document(address: str, tmp_path: Path) -> None:
     with urlopen(f"{address}/readyz") as answer:
         assert json.load(answer)["status"] == "ok"
     for keep in ("keep-alive", "close"):  # Headers must be flushed even if no body follows.
@@ -77,16 +70,15 @@ def test_web_conforms_to_its_openapi_document(
     settings = tmp_path / "schemathesis.toml"
     settings.write_text(SETTINGS)
     tester = str(Path(sys.executable).with_name("st"))
-    selection = ("--include-path-regex", paths) if paths else ()
     ran = subprocess.run(
-        [tester, "--config-file", str(settings), "run", f"{address}/openapi.json", *selection],
+        [tester, "--config-file", str(settings), "run", f"{address}/openapi.json"],
         capture_output=True,
         text=True,
         cwd=tmp_path,
         check=False,
     )
     assert ran.returncode == 0, ran.stdout[-3_000:]
-    assert f"Tested: {tested}\n" in ran.stdout
+    assert f"Tested: {len(OPERATIONS) - 1}\n" in ran.stdout
 
 
 @pytest.mark.parametrize(
