@@ -45,6 +45,17 @@ class SkipRule:
     """Text for the report, which follows the word "lines"."""
     action: Literal["skip", "zero", "next", "reject"] = "skip"
     """Instead of skipping a row, count it as 0, read its next quantity column, or reject it."""
+    fill_down: tuple[str, ...] = ()
+    """In these columns, the rule reads an empty cell as the last filled cell above it."""
+    parent_by: tuple[str, str] | None = None
+    """The columns of a listing's id and options. The row must be the parent of other rows with a
+    SKU, as `Size=S;M` is of `Size=S`.
+    """
+
+    @property
+    def headings(self) -> tuple[str, ...]:
+        """The headings that the rule tests."""
+        return *self.when, *self.unless, *(self.parent_by or ())
 
 
 @frozen(kw_only=True)
@@ -158,7 +169,7 @@ class Layout:
             raise InvalidRequest("heading_row must be a line number, or 0 without headings")
         for written, rule in zip(settings.get("skip", ()), layout.skip, strict=True):
             _check_names(written, SkipRule)
-            if not (labels := {*rule.when, *rule.unless}) or labels - {*layout.columns}:
+            if not (labels := {*rule.headings}) or {*labels, *rule.fill_down} - {*layout.columns}:
                 raise InvalidRequest(
                     "a skip rule needs `when` or `unless`, with headings that are listed under "
                     f"[columns], not {sorted(labels)!r:.200}"

@@ -236,3 +236,10 @@ def test_number_of_another_day_is_no_repeat(shop: InventoryStore, path: Path, te
     shop.import_file(path, kind="orders")
     path.write_text(text.format("2025-03-02"))
     assert "reference_prefix" in shop.import_file(path, kind="orders").errors[0].message
+
+
+def test_encoding_of_excel_95_is_not_guessed_on_request(shop: InventoryStore, path: Path) -> None:
+    path.write_bytes(excel_95(["sku", "name"], ["PEN", RUSSIAN]))
+    with pytest.raises(AnswerNeeded, match="encoding"):
+        shop.import_file(path, kind="items", guess=False)
+    assert shop.import_file(path, kind="items", guess=False, encoding="cp1251").applied == 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -281,3 +282,81 @@ def test_layout_loads_no_suggesting_code(shop: Shop) -> None:
         assert "distinv.files.suggesting" not in sys.modules
     """
     subprocess.run([sys.executable, "-c", script, shop.path], check=True)
+
+
+def saved(report: ImportReport) -> Layout:
+    assert report.layout is not None
+    return Layout.from_toml(report.layout.to_toml())
+
+
+LINE = {"sku": "CUP", "quantity": 2}
+
+
+@pytest.mark.parametrize("first", [[LINE], []])
+def test_only_a_new_outer_key_is_asked_about(shop: Shop, first: list[object]) -> None:
+    known = {"quantity": 7, "status": "ok", "page": {"next": None}, "tags": ["a"]}
+    layout = saved(shop.run(json.dumps({**known, "lines": first}), dry_run=True))
+    later = {**known, "page": {"next": 2}, "lines": [LINE]}
+    shop.run(json.dumps(later), layout=layout)
+    text = json.dumps({**later, "warehouse": "north"})
+    with pytest.raises(AnswerNeeded) as asked:
+        shop.run(text, layout=layout)
+    (question,) = asked.value.questions
+    assert question.subject == "warehouse"
+    assert not shop.run(text, layout=layout, dry_run=True, **question.answers[0].options).errors
+    placed = saved(shop.run(text, layout=layout, **question.answers[1].options))
+    assert (shop.cups, shop.store.level("CUP", location="north").on_hand) == (102, 2)
+    with pytest.raises(AnswerNeeded, match="warehouse"):
+        shop.run(json.dumps(later), layout=placed)
+    with pytest.raises(AnswerNeeded, match="status"):
+        shop.run(json.dumps({**known, "lines": [{**LINE, "status": "lost"}]}), layout=layout)
+
+
+BIGCOMMERCE = "Item,SKU,Inventory Tracking,Current Stock\nProduct,P,variant,3\nVariant,A,,3\n"
+EBAY = "Item number,Variation details,Custom label (SKU),Available quantity\n"
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize(
+    "text",
+    [
+        BIGCOMMERCE + "Product,B,product,4\nImage,,,\nVariant,CUP,,0",
+        BIGCOMMERCE + "Product,Q,none,0\nVariant,CUP,,0\nProduct,R,variant,4\nVariant,B,,4",
+        EBAY + "1,Size=S;M|Color=Red,CUP,7\n1,Size=S|Color=Red,A,3\n1,Size=M|Color=Red,B,4",
+        EBAY + "1,Size=S,A,3\n1,Size=M,B,4\n1,Size=S;M,CUP,7",
+        EBAY + "1,Size=S,CUP,3\n1,Size=S,A,3\n2,,B,4",
+        EBAY + "1,Size=S,A,3\n1,Size=M,B,4",
+        EBAY + "1,Size=S;M,A,3\n1,Size=S,,1\n1,Size=M,,2\n2,,B,4",
+        EBAY + "2.2E+11,,A,3\n2.2E+11,Size=S;M,CUP,4\n2.2E+11,Size=M,B,4",
+    ],
+)
+def test_stock_goes_to_parent_or_variants(shop: Shop, text: str, has_layout: bool) -> None:
+    layout = saved(shop.run(text.partition("\n")[0], "set")) if has_layout else None
+    shop.run(text, "set", layout=layout, create=True)
+    assert {at.sku: at.on_hand for at in shop.store.iter_levels()} == {"A": 3, "B": 4, "CUP": 100}
+
+
+@pytest.mark.parametrize("first", ["", "CUP,1,\n"])
+def test_layout_watches_an_empty_status_column(shop: Shop, first: str) -> None:
+    headings = "SKU,Qty,Status\n"
+    layout = saved(shop.run(headings + first, dry_run=True))
+    shop.run(headings + "CUP,2,\n", layout=layout)
+    with pytest.raises(AnswerNeeded, match="Not received"):
+        shop.run(headings + "CUP,5,Not received\n", layout=layout)
+    assert shop.cups == 102
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize("is_outer", [False, True])
+def test_json_receipt_of_another_day(shop: Shop, is_outer: bool, has_layout: bool) -> None:
+    def receipt(day: int, exported: int) -> str:
+        keys = {"reference": "7", "exported": f"2026-04-0{exported}", "rung": f"2026-03-0{day}"}
+        if is_outer:
+            return json.dumps({**keys, "lines": [LINE]})
+        return json.dumps({"date": keys["exported"], "lines": [{**keys, **LINE}]})
+
+    first = shop.run(receipt(1, 1), "orders")
+    layout = saved(first) if has_layout else None
+    assert shop.run(receipt(1, 2), "orders", layout=layout).replayed == 1
+    report = shop.run(receipt(2, 2), "orders", layout=layout)
+    assert [each.kind for each in report.questions] == ["changed_order"]

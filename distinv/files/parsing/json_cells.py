@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -21,8 +21,8 @@ _Path = tuple[str, ...]
 _PIECE_CHARS = 1 << 16
 _DEPTH_MAX = 8
 """Maximum number of objects around the list."""
-_INHERITED = ("location", "reference", "direction")
-"""Columns whose value in an enclosing object applies to every row."""
+_Inherit = Callable[[dict[str, Any]], dict[str, Any]]
+"""Selects those of the values around the list that apply to every row."""
 _WHITE = re.compile(r"[\ufeff\s,]*")
 _NEXT = re.compile(r"\}\s*+,\s*+(?=\{)|\](?=[\s}]*+\Z)")
 """Matches the start of the next object in a list, or the end of the file's last list."""
@@ -41,14 +41,12 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _decoder = json.JSONDecoder(object_pairs_hook=_object)
 
 
-def json_rows(
-    path: Path, encoding: str, role_of: Callable[[str], str], layout: Mapping[str, str]
-) -> Rows:
-    """Return a row source. `role_of` gives a key's role or "", and `layout` the expected keys."""
+def json_rows(path: Path, encoding: str, role_of: Callable[[str], str], inherit: _Inherit) -> Rows:
+    """Return a row source. `role_of` gives a key's role or ""."""
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
         with open_text(path, encoding) as file:
-            yield from _json_lines(file) if _has_lines(file) else _document(file, role_of, layout)
+            yield from _json_lines(file) if _has_lines(file) else _document(file, role_of, inherit)
 
     return rows
 
@@ -221,12 +219,10 @@ def _invalid(number: int) -> InvalidRequest:
     )
 
 
-def _document(
-    file: TextIO, role_of: Callable[[str], str], layout: Mapping[str, str]
-) -> Iterator[CellRow]:
+def _document(file: TextIO, role_of: Callable[[str], str], inherit: _Inherit) -> Iterator[CellRow]:
     """Yield the rows of the document's list, or else the top-level objects themselves."""
     is_list = (scanner := _Scanner(file)).peek() == "["
-    found = None if is_list else _find_list(scanner, role_of, layout)
+    found = None if is_list else _find_list(scanner, role_of, inherit)
     scanner, number = _Scanner(file), 0
     if is_list:
         for row in scanner.elements():
@@ -250,7 +246,7 @@ def _document(
 
 
 def _find_list(
-    scanner: _Scanner, role_of: Callable[[str], str], layout: Mapping[str, str]
+    scanner: _Scanner, role_of: Callable[[str], str], inherit: _Inherit
 ) -> tuple[_Path, dict[str, Any]] | None:
     """Return the path of the rows and the values they inherit, or None if the object is a row."""
     lists: dict[_Path, set[str]] = {}
@@ -266,6 +262,7 @@ def _find_list(
         row = None
         for row in rows:
             keys.update(row.cells if len(keys) < COLUMNS_MAX else ())
+        values[path] = [row.cells] if row else []
         if keys and path in lists:
             raise _several_lists()
         if keys:
@@ -273,20 +270,15 @@ def _find_list(
         elif row is None:
             empty = [path]
     found = [path for path, roles in lists.items() if "sku" in roles]
-    is_row = not found and any(len(path) == 1 and role_of(path[0]) == "sku" for path in values)
+    own = [path[0] for path, value in values.items() if len(path) == 1 and type(value) is not list]
+    is_row = not found and "sku" in map(role_of, own)
     if is_row or not (found := found or [*lists] or empty):
         return None
     if len(found) > 1 or scanner.peek():
         raise _several_lists(f" ({', '.join([repr('.'.join(path)) for path in found])})")
-    common: dict[str, Any] = {}
-    unknown = {}
+    del values[found[0]]
+    outer: dict[str, Any] = {}
     for path, value in reversed(values.items()):
-        encloses = path[:-1] == found[0][: len(path) - 1]
-        key = path[-1] if encloses else ".".join(path)
-        if (encloses or key in layout) and role_of(key) in _INHERITED:
-            common.setdefault(key, value)
-        elif not role_of(key):
-            unknown[key] = value
-    # A key that the file lacks may have been renamed. The reader asks about unknown columns.
-    lost = {*layout.values()} - {*map(role_of, common), *lists.get(found[0], ())}
-    return found[0], common if lost.isdisjoint(_INHERITED) else common | unknown
+        key = path[-1] if path[:-1] == found[0][: len(path) - 1] else ".".join(path)
+        outer.setdefault(key.encode(errors="backslashreplace").decode(), value)
+    return found[0], inherit(outer)

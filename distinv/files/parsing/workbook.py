@@ -28,7 +28,7 @@ _NO_CODE_PAGE = re.compile(rb"(?s)\xd0\xcf.*?\x09\x08\x08\0\0\x05\x05\0(?!.{0,40
 _BYTES = {ord(bytes([at]).decode("cp1252", "ignore") or chr(at)): at for at in range(128, 160)}
 
 
-def sheets(path: Path, wanted: str | None, encoding: str | None = None) -> dict[str, Rows]:
+def sheets(path: Path, wanted: str | None, encoding: str | None, *, guess: bool) -> dict[str, Rows]:
     """Return the visible sheets by name, or only the `wanted` sheet.
 
     Raises InvalidRequest for an unreadable workbook, ConfigError if the `excel` extra is missing,
@@ -57,17 +57,17 @@ def sheets(path: Path, wanted: str | None, encoding: str | None = None) -> dict[
                     raise InvalidRequest(f"cannot read {what} {str(path)!r}: {value}.")
         with path.open("rb") as file:
             if _NO_CODE_PAGE.match(file.read(1 << 20)):
-                return {name: _recoded(each, encoding) for name, each in chunks.items()}
+                return {name: _recoded(each, encoding, guess) for name, each in chunks.items()}
     except OSError as error:
         raise StorageError(f"cannot load {str(path)!r}: {error}") from None
     return {name: partial(_rows, each, "") for name, each in chunks.items()}
 
 
-def _recoded(chunks: Sequence[bytes], encoding: str | None) -> Rows:
+def _recoded(chunks: Sequence[bytes], encoding: str | None, guess: bool) -> Rows:
     rows, note = [row for chunk in chunks for row in pickle.loads(chunk)], ""
     texts = [cell for row in rows for cell in row[1] if type(cell) is str and not cell.isascii()]
     if raw := {text: text.translate(_BYTES).encode("latin-1", "replace") for text in texts}:
-        encoding, note = legacy_encoding(b"\n".join([*raw.values(), b""]), encoding)
+        encoding, note = legacy_encoding(b"\n".join([*raw.values(), b""]), encoding, guess=guess)
         for _, cells, *_ in rows:
             cells[:] = [raw[at].decode(encoding) if at in raw else at for at in cells]
     return partial(_rows, [pickle.dumps(rows)], note)

@@ -29,7 +29,7 @@ from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
 from distinv.files.reading.columns import SEVERAL, Columns, Wanted, ignore, labels_of, positions_of
-from distinv.files.reading.table import ReadingOptions, RowReader, Table, with_answers
+from distinv.files.reading.table import INHERITED, ReadingOptions, RowReader, Table, with_answers
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question, StatusMeaning
@@ -146,7 +146,9 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
     # Without headings, a missing reference rejects each line, as it does without a layout.
     excused = {wanted.amount: layout.scans, "reference": not layout.heading_row}
     missing = [role for role in columns.missing if not excused.get(role)]
-    if missing and layout.columns:  # The layout of an empty JSON file has no columns yet.
+    # The layout of a JSON file without rows has at most the keys around the list.
+    outer = {IGNORE, *INHERITED} if layout.format == "json" else set()
+    if missing and columns.mapped - outer:
         raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")
 
 
@@ -198,7 +200,7 @@ def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
     found, labels = positions_of(roles, headings), labels_of(headings)
     known = {"problem", *[labels[at] for at in found.values()]}
     new = [each for at, each in enumerate(labels) if headings[at].strip() and each not in known]
-    tested = {label for rule in layout.skip for label in (*rule.when, *rule.unless)}
+    tested = {label for rule in layout.skip for label in rule.headings}
     questions = []
     for label, role in roles.items():
         if label not in found and (role != IGNORE or label in tested):
@@ -246,7 +248,7 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
         _locate_sheet(table, name, layout.sheet or "")
     table.digest = content.digest[:16]
     if table.is_json:
-        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of), layout.columns)
+        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of), table.inherit)
         table.source = _flattened(rows, table) if table.wanted.amount else rows
         table.is_literal = True
     elif line := table.heading_line:
@@ -349,7 +351,7 @@ def format_of(path: Path, content: Content, given: str | None) -> str:
 def candidates_of(path: Path, content: Content, options: ReadingOptions) -> dict[str, Rows]:
     """Return the candidate row sources for a file: one per separator, or one per sheet."""
     if not content.encoding:
-        return sheets(path, options.sheet, options.encoding)
+        return sheets(path, options.sheet, options.encoding, guess=options.guess)
     separators = options.separator or SEPARATORS
     marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:

@@ -17,10 +17,15 @@ from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is
 from distinv.files.reading.columns import Columns, Wanted, ignore, labels_of, positions_of
 from distinv.files.reading.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
+from distinv.files.reading.variations import parent_lines
 from distinv.files.words import heading_of
-from distinv.layout import IGNORE, Layout, Meaning
+from distinv.layout import IGNORE, Layout, Meaning, SkipRule
 from distinv.model import Question
 
+INHERITED = ("location", "reference", "direction", "date")
+"""The roles whose value around a JSON list applies to every row."""
+OUTER = "(outer)"
+"""The suffix that tells a key around a JSON list from a row's key of the same name."""
 _READERS_MAX = 256
 _LISTS = ("tracked", "untracked", "variant")
 """The roles whose value is the list of all their cells."""
@@ -74,10 +79,8 @@ class RowReader:
         self.columns, self.headings, self.layout = columns, columns.headings, layout
         labels = self.headings if layout.heading_row else [""] * len(self.headings)
         found = positions_of(layout.columns, labels)
-        self.rules = [
-            (rule, [*_tests(rule.when, found, True), *_tests(rule.unless, found, False)])
-            for rule in layout.skip
-        ]
+        self.rules = [(at, _tests(at.when, True) + _tests(at.unless, False)) for at in layout.skip]
+        self._tested = {label: found.get(label) for rule in layout.skip for label in rule.headings}
         found.pop("problem", None)  # A file of rejected lines has this column.
         self._ignored = [found[key] for key in sorted(found) if layout.columns[key] == IGNORE]
         self._one: list[tuple[str, int]] = []
@@ -114,20 +117,18 @@ class RowReader:
                 values[name] = first
         return values
 
-    def apply_rules(self, cells: Sequence[Any], values: dict[str, Any], amount: str) -> str:
-        """Apply the first matching rule. Return why the row is skipped, or raise InvalidRequest."""
-        for rule, tests in self.rules:
-            if all(
-                words.isdisjoint(_words_in("" if at is None else cells[at])) != is_wanted
-                for at, words, is_wanted in tests
-            ):
-                if rule.action == "skip":
-                    return rule.reason
-                if rule.action == "reject":
-                    raise InvalidRequest(rule.reason)
-                others = self.columns.cells.get(amount, ())[1:]
-                values[amount] = 0 if rule.action == "zero" else _first(cells, others)
-                break
+    def tested(self, cells: Sequence[Any]) -> dict[str, str]:
+        """Return the cells that the skip rules test, by their labels."""
+        return {label: "" if at is None else str(cells[at]) for label, at in self._tested.items()}
+
+    def apply(self, rule: SkipRule, cells: Sequence[Any], values: dict[str, Any]) -> str:
+        """Apply a matching rule. Return why the row is skipped, or raise InvalidRequest."""
+        if rule.action == "skip":
+            return rule.reason
+        if rule.action == "reject":
+            raise InvalidRequest(rule.reason)
+        others = self.columns.cells.get(amount := self.columns.wanted.amount, ())[1:]
+        values[amount] = 0 if rule.action == "zero" else _first(cells, others)
         return ""
 
     def problem(self, cells: Sequence[Any]) -> str:
@@ -164,11 +165,8 @@ class RowReader:
         return all(map(is_total, texts))
 
 
-def _tests(
-    words: Mapping[str, Sequence[str]], positions: Mapping[str, int], is_wanted: bool
-) -> Iterator[tuple[int | None, set[str], bool]]:
-    for label, each in words.items():
-        yield positions.get(label), {_words_in(word)[0] for word in each}, is_wanted
+def _tests(words: Mapping[str, Sequence[str]], is_wanted: bool) -> list[tuple[str, set[str], bool]]:
+    return [(label, {_words_in(word)[0] for word in words[label]}, is_wanted) for label in words]
 
 
 def _words_in(cell: object) -> list[str]:
@@ -252,6 +250,9 @@ class Table:
     _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
     """A reader for each set of JSON keys, which can differ from object to object."""
     _new_keys: dict[str, None] = field(factory=dict)
+    _outer: dict[str, str] = field(factory=dict)
+    """The role of each key around a JSON list. It is empty for a key that must be asked about."""
+    _parents: dict[tuple[str, str], set[int]] = field(factory=dict)
     _has_locations: bool | None = None
 
     def __attrs_post_init__(self) -> None:
@@ -329,6 +330,7 @@ class Table:
         amount, location, is_json = self.wanted.amount, self.location, self.is_json
         corrections = Corrections(self.wanted, self.options.statuses, self._direction_of)
         row = None
+        filled: dict[str, str] = {}
         for row, reader, cells, problem in self._lines():
             columns, layout, values = reader.columns, reader.layout, reader.values(cells)
             invalid = self._tidy(values, reader, cells)
@@ -336,7 +338,8 @@ class Table:
             try:
                 if layout.grouped or layout.sku_format != "cell":
                     corrections.complete(values, layout)
-                skip = reader.apply_rules(cells, values, amount) if reader.rules else ""
+                rule = self._rule_for(row.line, reader, cells, filled) if reader.rules else None
+                skip = reader.apply(rule, cells, values) if rule else ""
             except InvalidRequest as error:
                 skip, problem = "", problem or str(error)
             if location:
@@ -361,6 +364,29 @@ class Table:
         self.words |= {word: each for word, each in corrections.directions.items() if each}
         self._finish(questions)
 
+    def _rule_for(
+        self, line: int, reader: RowReader, cells: Sequence[Any], filled: dict[str, str]
+    ) -> SkipRule | None:
+        """Return the first rule that matches, and keep each column's last text in `filled`."""
+        own = reader.tested(cells)
+        filled |= {label: text for label, text in own.items() if text.strip()}
+        for rule, tests in reader.rules:
+            texts = own | {label: filled.get(label, "") for label in rule.fill_down}
+            fits = all(words.isdisjoint(_words_in(texts[at])) != want for at, words, want in tests)
+            if fits and (not rule.parent_by or line in self._parents_by(*rule.parent_by)):
+                return rule
+        return None
+
+    def _parents_by(self, listing: str, options: str) -> set[int]:
+        if (listing, options) not in self._parents:
+            lines = (
+                (row.line, texts[listing].strip(), texts[options])
+                for row, reader, cells, _ in self._lines()
+                if "sku" in reader.values(cells) and options in (texts := reader.tested(cells))
+            )
+            self._parents[listing, options] = {*parent_lines(lines)}
+        return self._parents[listing, options]
+
     def meaning_of(self, key: str) -> Meaning | None:
         """Return the meaning of an order status, or None if it is unknown."""
         return self.layout.words.get(key)
@@ -379,12 +405,21 @@ class Table:
 
     def _finish(self, questions: Sequence[Question]) -> None:
         """Ask these questions, and any others that the whole file has raised."""
-        if questions := [*[self.new_column(key) for key in self._new_keys], *questions]:
+        new = [*self._new_keys, *[label for label, role in self._outer.items() if not role]]
+        if questions := [*(map(self.new_column, new) if new else self._lost_keys()), *questions]:
             raise asking(*questions)
+
+    def _lost_keys(self) -> Iterator[Question]:
+        found = Columns(self.headings, self.wanted).choose(self.layout.columns).cells
+        for role in ("location", "direction") if self._outer and found else ():
+            if role not in found and (label := self.heading_for(role)):
+                text = f"the layout's column {label!r:.60} is not in the file"
+                yield Question("missing_column", role, text, (ignore(label),))
 
     def new_column(self, label: str) -> Question:
         """Return the question about a heading that the layout lacks."""
         roles = sorted(self.wanted.all, key=lambda role: role in self.layout.columns.values())
+        roles = [role for role in roles if role in INHERITED or label not in self._outer]
         ways = [answer(f"read it as the {role}", columns={label: role}) for role in roles]
         text = f"column {label!r:.60} is not in the layout"
         return Question("column", label, text, (ignore(label), *ways))
@@ -476,6 +511,24 @@ class Table:
         roles = self.layout.columns
         is_own = key in self.wanted.all and key not in roles.values()
         return roles.get(key.strip(), key if is_own else "")
+
+    def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
+        """Note the keys around a JSON list, and return the values that apply to every row."""
+        common, roles = {}, self.layout.columns
+        known = {heading_of(label): role for label, role in roles.items()} | dict(roles)
+        for key, value in outer.items():
+            label = f"{key} {OUTER}".strip()
+            role = known.get(label) or known.get(heading_of(label), "")
+            plain = self.role_of(key) or known.get(heading_of(key), "")
+            if plain in ("", IGNORE, *INHERITED) and not role:
+                label, role = key, plain
+            elif plain in INHERITED and plain != "date" and type(value) is not list:
+                label, role = key, plain  # An option has given the ignored key a role.
+            if role in INHERITED and type(value) is not list:
+                common[label] = value
+            if role or value not in (None, "", []):
+                self._outer[label] = role
+        return common
 
     def is_nested(self, key: str) -> bool:
         """Return whether the keys of the JSON object under `key` are columns of their own."""

@@ -169,7 +169,8 @@ def _add_system(columns: Columns, system: System, locations: Sequence[str]) -> N
         cells.pop("location", None)
     columns.system, columns.cells = system, {}
     for role, each in cells.items():
-        if role in wanted.all or role not in KNOWN:  # Skip rules refer to unknown names.
+        # Skip rules refer to unknown names. A listing's id may still turn out to be the SKU.
+        if role in wanted.all or role not in (*KNOWN, "listing"):
             columns.assign(role if role in wanted.all else "", *each)
     labels = {role: [*map(columns.label, each)] for role, each in cells.items()}
     if "on_hand" in columns.mapped:  # The user has chosen between the count and the books.

@@ -20,18 +20,16 @@ from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.table import ReadingOptions, RowReader, Table
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of, matches
-from distinv.files.suggesting.missing_columns import DATE, is_number, missing_questions
+from distinv.files.suggesting.missing_columns import is_number, missing_questions
 from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
 from distinv.files.suggesting.topics import topic_of
-from distinv.files.words import heading_of, scope_of
+from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, Question
 
 _NUMBERED = ("shelf", "regal", "user", "device", "scanner", "symbology")
 """Headings in a file of scans whose numbers are names."""
 _QUANTITY = re.compile(r"([+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)?")
-_CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
-"""Matches the heading of a date that can differ between two exports of the same sale."""
 _DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 
 
@@ -65,8 +63,8 @@ def open_table(
         _find_location(table, "" if content.encoding else name)
     if table.kind == "adjust" and not table.is_json and not table.is_listed:
         _find_direction(table)
-    if table.kind == "orders" and scope_of(table.heading_for("reference")) != "order":
-        _find_date(table)
+    if table.kind == "orders":
+        table.find_date()
     table.layout = table.suggest(table.columns)
     table.note_headings(RowReader(table.columns, table.layout))
     if table.columns.system is not None:
@@ -82,20 +80,6 @@ def _find_direction(table: Table) -> None:
     found = [at for at in kinds if ways[at] == {"in", "out"}]
     if len(found) == 1 and "direction" not in columns.cells and "subtract" not in columns.cells:
         columns.assign("direction", *found)
-
-
-def _find_date(table: Table) -> None:
-    """Read the first column of dates as the day of the receipts, whose numbers may restart."""
-    columns = table.columns
-    if not columns.rest or columns.system or columns.cells.keys() & {"date", "occurred_at"}:
-        return
-    rows = [row.cells for row in islice(table.cell_rows(), HEADING_ROWS)]
-    for at, heading in columns.rest.items():
-        dates = [cells for cells in rows if at < len(cells) and DATE.match(str(cells[at]))]
-        is_plain = topic_of(table.headings[at]) not in ("reversal", "status")
-        if dates and 2 * len(dates) >= len(rows) and is_plain and not _CHANGING.search(heading):
-            columns.assign("date", at)
-            return
 
 
 def _with_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable | None:

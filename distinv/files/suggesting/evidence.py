@@ -149,10 +149,10 @@ class Evidence:
 
     def status_words(self, label: str) -> list[str] | None:
         """Return the words of an ignored column that holds the status of each line, or None."""
-        if (column := self._columns.get(label)) is None:
-            return None
+        column = self._columns.get(label) or _Column(label, topic_of(label), self._table.columns)
+        is_short = len(column.signs) <= VALUES_MAX
         is_own = matches("status", label) or _ARRIVED.search(label)
-        return [*column.signs] if is_own and _is_status(column) and column.words else None
+        return [*column.signs, ""] if is_own and _is_status(column) and is_short else None
 
     def _is_other_location(self, column: _Column) -> bool:
         """Return whether a heading stands for the stock at one of several locations."""

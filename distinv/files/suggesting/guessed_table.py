@@ -12,24 +12,28 @@ from attrs import define, evolve, field
 
 from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
+from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import clean
+from distinv.files.reading.cell_formats import clean, is_blank
 from distinv.files.reading.columns import Columns, ignore, positions_of
 from distinv.files.reading.corrections import EMPTY
-from distinv.files.reading.table import Row, RowReader, Table
+from distinv.files.reading.opening import HEADING_ROWS
+from distinv.files.reading.table import INHERITED, OUTER, Row, RowReader, Table
 from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
-from distinv.files.suggesting.missing_columns import choices, missing_questions
+from distinv.files.suggesting.missing_columns import DATE, choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
 from distinv.files.suggesting.statuses import MEANINGS, USUAL
 from distinv.files.suggesting.topics import PRICE, is_lot_detail, names_lot, topic_of
-from distinv.files.words import heading_of
+from distinv.files.words import heading_of, scope_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import MAIN, Question
 
 _SAMPLED_ROWS = 50
 """Number of rows from which the answers to a question about an empty column are drawn."""
+_CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
+"""Matches the heading of a date that can differ between two exports of the same sale."""
 _ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
 
 
@@ -46,6 +50,7 @@ class GuessedTable(Table):
     """The heading and the words of a delivery's status column, if every line is booked."""
     _reasons: dict[str, int] | None = None
     """The first line for each reason why a row is unusable, or None once a row is usable."""
+    _date_key: str | None = None
     _is_placed: bool = False
     _section: tuple[int, str] | None = None
 
@@ -61,6 +66,22 @@ class GuessedTable(Table):
                 if not self.is_draft or roles == given:
                     raise
                 given = roles
+
+    def find_date(self) -> None:
+        """Read the first column of dates as the day of the receipts, whose numbers may restart."""
+        source = self.source(self.heading_line, len(self.headings))
+        columns, rows = self.columns, [row.cells for row in itertools.islice(source, HEADING_ROWS)]
+        if self.is_json:
+            columns = self.find_columns([*max(rows, key=len, default=())][:COLUMNS_MAX])
+            rows = [[row.get(key) for key in columns.headings] for row in rows]
+        is_settled = columns.system or columns.cells.keys() & {"date", "occurred_at"}
+        if is_settled or scope_of(columns.heading_for("reference")) == "order":
+            return
+        for at in columns.unused:
+            if _are_days(columns.headings[at], [row[at] if row[at:] else "" for row in rows]):
+                columns.assign("date", at)
+                self._date_key = columns.headings[at]
+                return
 
     def suggest(self, columns: Columns) -> Layout:
         """Return the layout for these columns, and record which of its roles are guesses."""
@@ -95,15 +116,35 @@ class GuessedTable(Table):
 
     def used_layout(self, in_units: bool | None) -> Layout:
         layout = super().used_layout(in_units)
+        outer = {key: role for key, role in self._outer.items() if key not in layout.columns}
+        layout = evolve(layout, columns={**layout.columns, **outer})
         if self._status is None or "direction" in layout.columns.values():
             return layout
         # This file's statuses change nothing, but a later one such as "not received" must ask.
         label, words = self._status
-        statuses = {**{word.strip() or EMPTY: "in" for word in (*words, "")}, **layout.statuses}
+        statuses = {**{word.strip() or EMPTY: "in" for word in words}, **layout.statuses}
         return evolve(layout, columns={**layout.columns, label: "direction"}, statuses=statuses)
 
     def role_of(self, key: str) -> str:
         return next(iter(self.find_columns([key]).cells), "")
+
+    def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
+        given, common = self.options.columns or (), {}
+        # A key such as `store.name` belongs to an object beside the list.
+        keys = [key for key in outer if key in given or not re.search(r"\w\.\w", key)]
+        roles = {key: self.role_of(key) for key in keys if type(outer[key]) is not list}
+        # The date around several receipts is that of the export.
+        scopes = {scope_of(key) for key, role in roles.items() if role == "reference"}
+        is_receipt = self.kind == "orders" and scopes - {"order"}
+        for key, value in outer.items():
+            is_read = (role := roles.get(key, IGNORE)) in INHERITED
+            if role in ("", "date") and key not in given:
+                is_read = bool(is_receipt) and _are_days(key, [value])
+            if is_read:
+                common[key], self._outer[key] = value, role or "date"
+            else:
+                self._outer[f"{key} {OUTER}".strip()] = IGNORE
+        return common
 
     def is_nested(self, key: str) -> bool:
         is_mapped = any(key == label.rpartition(".")[0] for label in self.options.columns or ())
@@ -112,6 +153,8 @@ class GuessedTable(Table):
 
     def _json_reader(self, keys: Sequence[str]) -> RowReader:
         columns = self.find_columns(keys)
+        if "date" not in columns.cells:
+            columns.assign("date", *[at for at in columns.unused if keys[at] == self._date_key])
         reader, roles = RowReader(columns, self.suggest(columns)), dict(self.layout.columns)
         roles |= {key: role for key, role in reader.layout.columns.items() if key not in roles}
         for key, role in reader.layout.columns.items():
@@ -160,8 +203,9 @@ class GuessedTable(Table):
             raise asking(question)
         questions = [*self._evidence.questions(), *questions]
         asked = {each.subject for each in questions}
-        for label in self.unconfirmed if "direction" in self.wanted.all else ():
-            if label not in asked and (words := self._evidence.status_words(label)):
+        for label, role in self.unconfirmed.items() if "direction" in self.wanted.all else ():
+            words = None if label in asked or role != IGNORE else self._evidence.status_words(label)
+            if words and not (self._status and all(map(is_blank, words))):
                 self._status = label, words
         for label, role in () if self.options.guess else self.unconfirmed.items():
             if label not in asked:
@@ -251,6 +295,13 @@ class GuessedTable(Table):
                 found.update((label, str(each)) for each in numbers if str(each) in skus)
         counts = Counter(label for label, _ in sorted(found)).most_common(1)
         return counts[0][0] if counts and counts[0][1] >= least else ""
+
+
+def _are_days(heading: str, cells: Sequence[Any]) -> bool:
+    """Return whether most cells are dates, which every export of a sale would repeat."""
+    if topic_of(heading) in ("reversal", "status") or _CHANGING.search(heading_of(heading)):
+        return False
+    return 2 * sum([bool(DATE.match(str(cell))) for cell in cells]) >= len(cells) > 0
 
 
 def _find_lots(columns: Columns) -> bool:

@@ -8,7 +8,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Literal
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from distinv.errors import ConfigError
 from distinv.files.suggesting.headings import matches
@@ -76,8 +76,13 @@ class System:
             )
             action = rule.get("action", "skip")
             applies = (has_amount or rule.get("items")) and {*needed, *parts[1]} <= {*labels}
-            if applies and (when or unless):
-                yield SkipRule(when=when, unless=unless, reason=rule["reason"], action=action)
+            down, by = (
+                tuple([labels[name][0] for name in rule.get(key, ()) if name in labels])
+                for key in ("fill_down", "parent_by")
+            )
+            found = SkipRule(when=when, unless=unless, reason=rule["reason"], action=action)
+            if applies and (when or unless or len(by) == 2):
+                yield evolve(found, fill_down=down, parent_by=(by[0], by[1]) if by else None)
 
     def wrote(self, headings: Collection[str]) -> bool:
         """Return whether these normalized headings are those of this format."""
