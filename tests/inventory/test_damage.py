@@ -190,6 +190,19 @@ def test_conversion_to_schema_6_survives_sales_and_restarts(tmp_path, monkeypatc
         scrub(machine)
 
 
+def test_conversion_adds_flushes_only_while_the_store_is_idle(monkeypatch):
+    monkeypatch.setattr("distinv.inventory.database.scrub._CONVERT_BYTES", 1)
+    with closing(StateMachine()) as machine:
+        append(machine, ClusterSettings(3), OpenCommand(1, "till"))
+        run(machine, [calls.put_item("MUG"), calls.receive({"MUG": 5})])
+        append(machine, ClusterSettings(4))
+        for is_idle in (False, True):
+            changes = machine._database.total_changes
+            machine.scrub()
+            assert (machine._database.total_changes > changes) == is_idle
+            machine.flush()
+
+
 def test_state_digest_covers_the_history():
     digests = set()
     for note in ("one", "two"):

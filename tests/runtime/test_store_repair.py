@@ -127,6 +127,29 @@ async def test_history_that_was_damaged_before_an_upgrade_is_replaced(tmp_path, 
             assert server._engine.machine.problems() == []
 
 
+async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, monkeypatch):
+    cluster, may_verify, copy_store = short_log(tmp_path), anyio.Event(), driver.Driver.copy_store
+
+    async def copy_later(self):
+        await may_verify.wait()
+        return await copy_store(self)
+
+    async with cluster.server(1), cluster.server(2), cluster.client() as client:
+        with monkeypatch.context() as patch:
+            patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+            async with running(cluster.server(3)) as (server,):
+                await stock(client, server)
+        monkeypatch.setattr(driver.Driver, "copy_store", copy_later)
+        async with cluster.server(3) as server:
+            machine = server._engine.machine
+            await stock(client, server)
+            await eventually(lambda: machine.cluster_settings.protocol == 4)
+            machine.flush()
+            assert not machine.has_checksums
+            may_verify.set()
+            await eventually(lambda: machine.has_checksums)
+
+
 def test_only_the_first_and_the_latest_damaged_store_are_kept(tmp_path):
     for content in "abcd":
         (tmp_path / STORE_FILE).write_text(content)

@@ -130,6 +130,11 @@ class EntryApplier:
         """Stamp of the session command that is being applied."""
         self.damage_rejections = 0
         """Number of commands that were rejected because they need damaged rows."""
+        self.awaits_verification = False
+        """Whether a thread is verifying the older rows, which get no checksums until it is done.
+
+        Converting them meanwhile would stall the caller, which must regain the GIL after each row.
+        """
         self._connection = StoreConnection(path, durable=durable)
         self._database = self._connection.database
         self._scrub = Scrub(self._database)
@@ -545,9 +550,11 @@ class EntryApplier:
 
         In an upgraded store, the first steps add the missing checksums. Raises StoreDamaged.
         """
-        if self._is_converting:
-            self._changed = True
-            self.flush()
+        if self._is_converting or self.awaits_verification:
+            # Every flush converts some rows. Extra flushes would starve a busy server.
+            if self._is_converting and not self._changed:
+                self._changed = True
+                self.flush()
             return False
         with self._reading(may_write=False):
             if (index := self._tables.ledger.index) is not None and not self.damage:
@@ -556,7 +563,7 @@ class EntryApplier:
 
     @property
     def _is_converting(self) -> bool:
-        return self._database.is_converting and not self.damage
+        return self._database.is_converting and not (self.damage or self.awaits_verification)
 
     @contextmanager
     def _reading(self, *, may_write: bool = True) -> Iterator[None]:
