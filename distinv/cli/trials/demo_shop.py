@@ -47,7 +47,7 @@ _POLL_S = 0.1
 
 
 async def serve_page(servers: ServerProcesses, random: Random) -> None:
-    """Stock the shop, and serve its page on loopback until the process is told to stop."""
+    """Stock the shop, and serve its page on loopback until the process stops."""
     from distinv.web.app import LOOPBACK_HOSTS, make_app
 
     async with servers.client("stockroom", timeout=30) as stockroom:
