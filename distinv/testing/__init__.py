@@ -1,8 +1,8 @@
-"""Test tools for plugin authors and application developers (see docs/use/frameworks.md).
+"""Test tools for plugin authors and application developers.
 
-Use the conformance suites to test a plugin. Use `MemoryCluster` and `jumping_clock` to test an
-application. `simulate` works for both, and `ServerProcesses` starts real servers. pytest loads the
-fixtures in `distinv.testing.pytest_plugin` automatically.
+Use the conformance suites and `simulate` to test a plugin (docs/extend/plugins.md). To test an
+application, use `MemoryCluster`, `jumping_clock` or `ServerProcesses` (docs/use/frameworks.md).
+pytest loads the fixtures in `distinv.testing.pytest_plugin` automatically.
 
 Names are imported on first use, so that this package can be imported without pytest or trio.
 """
