@@ -50,6 +50,13 @@ def with_timing(config: Config, **changes: int) -> Config:
     return evolve(config, timing=timing)
 
 
+NEVER_FLUSHES = with_timing(quick(), store_flush_us=2**53, compact_us=2**53, compare_us=2**53)
+"""Applied entries stay out of the store file.
+
+A server also flushes whenever the calendar time passes a multiple of `compare_us`.
+"""
+
+
 class MemoryCluster:
     """Servers and clients on one `MemoryNetwork`."""
 

@@ -10,7 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import MemoryCluster, eventually, followers_of, leader_of, running, with_timing
+from cluster_kit import (
+    NEVER_FLUSHES,
+    MemoryCluster,
+    eventually,
+    followers_of,
+    leader_of,
+    running,
+)
 
 from distinv import Cluster
 from distinv.cli.main import main
@@ -21,11 +28,9 @@ from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
-from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio
 
-NEVER_FLUSHES = with_timing(quick(), store_flush_us=3_600_000_000, compact_us=3_600_000_000)
 SEQ = 2
 
 

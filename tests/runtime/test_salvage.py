@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from random import Random
 
 import pytest
-from cluster_kit import MemoryCluster, eventually, running, with_timing
+from cluster_kit import NEVER_FLUSHES, MemoryCluster, eventually, running
 
 from benchmarks.damaged_files import damage
 from benchmarks.damaged_store import Shop, append, run
@@ -22,7 +22,6 @@ from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
-from distinv.testing.cluster import quick
 from distinv.wire.batch import ClusterSettings, OpenCommand
 
 NOW_US = 1_700_000_500_000_000
@@ -254,8 +253,7 @@ def test_rows_between_two_zeroed_pages_are_found(tmp_path, new):
 
 async def sell_and_kill(folder):
     """Return a sole server's directory with a sale that is only in the journal, and the digest."""
-    config = with_timing(quick(), store_flush_us=3_600_000_000, compact_us=3_600_000_000)
-    cluster = MemoryCluster(folder, expect=1, config=config)
+    cluster = MemoryCluster(folder, expect=1, config=NEVER_FLUSHES)
     async with running(cluster.server(0)) as (server,), cluster.client() as till:
         await till.put_item("MUG")
         await till.receive({"MUG": 5})

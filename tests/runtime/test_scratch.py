@@ -16,13 +16,12 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from cluster_kit import MemoryCluster, running, with_timing
+from cluster_kit import NEVER_FLUSHES, MemoryCluster, running
 
 from distinv._util import scratch
 from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.verification import verify
-from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio
 
@@ -74,8 +73,7 @@ def anyio_backend(virtual_time: object) -> object:
 @pytest.fixture
 async def folder(anyio_backend: str, tmp_path: Path) -> Path:
     """A directory with a `backup`, and the `node` of a server that was killed before a flush."""
-    config = with_timing(quick(), store_flush_us=3_600_000_000, compact_us=3_600_000_000)
-    shop, folder = MemoryCluster(tmp_path, expect=1, config=config), tmp_path / "work"
+    shop, folder = MemoryCluster(tmp_path, expect=1, config=NEVER_FLUSHES), tmp_path / "work"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
         shutil.copytree(tmp_path / "node-0", folder / "node")
