@@ -330,3 +330,18 @@ def test_key_index_keeps_all_keys_when_a_full_range_of_buckets_grows(
                 keys.write_shard(0)
                 assert database.total_changes == changes + 64
         assert all(list(keys.newest_first(key)) == [int(key)] for key in hashes)
+
+
+def test_checking_the_references_reads_each_run_once(shop: Shop) -> None:
+    database = shop.machine._database
+    index, stored = ledger_index.ReferenceIndex(database), range(10, 5_000, 2)
+    shop.machine._tables.begin()
+    for seq in stored:
+        index.add("order", seq)
+    index.write_shard(ledger_index._hash("order", index.HASH_BYTES)[0])
+    statements: list[str] = []
+    database.set_trace_callback(statements.append)
+    assert [seq for seq in range(4_999) if index.has("order", seq)] == list(stored)
+    assert 3 <= len(statements) < 10
+    assert index.has("order", stored[0])
+    assert not index.has("order", 5_000)

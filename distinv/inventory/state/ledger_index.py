@@ -168,7 +168,7 @@ class ReferenceIndex(HashIndex):
     shard. Only queries look up references, so the many runs do not slow down commands.
     """
 
-    __slots__ = ("_last_seq", "bytes_read")
+    __slots__ = ("_last_seq", "_runs", "bytes_read")
 
     _BUFFER_BITS = 8
     HASH_BYTES = 4
@@ -177,6 +177,8 @@ class ReferenceIndex(HashIndex):
     def __init__(self, database: Database) -> None:
         super().__init__(database)
         self._last_seq = 0
+        self._runs = [(range(0), b"")] * SHARDS
+        """The run of each shard that `has` read last, with the seqs that lead to it."""
         self.bytes_read = 0
         """Total size of the runs that lookups have read."""
 
@@ -211,8 +213,11 @@ class ReferenceIndex(HashIndex):
             yield packed
 
     def _with_seq(self, digest: bytes, seq: int) -> bytes:
-        run = self._run_with(digest, seq)
-        return run[2] if run else b""
+        seqs, packed = self._runs[digest[0]]
+        if seq not in seqs:
+            _, last, packed = self._run_with(digest, seq) or (0, 0, b"")
+            self._runs[digest[0]] = range(seq, last + 1), packed
+        return packed
 
     def _run_with(self, digest: bytes, seq: int) -> tuple[int, int, bytes] | None:
         """Return the first run of a hash's shard that ends at or after `seq`."""
