@@ -149,6 +149,8 @@ class MemoryTransport:
         return self._settings.payload_loopback_bytes
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
+        if self._closed:
+            return
         network, source = self._network, self._queue.address
         for target, data in datagrams:
             if target in network._groups:

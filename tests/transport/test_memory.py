@@ -76,6 +76,15 @@ async def test_probe_detects_closed_transport() -> None:
     assert await one.probe(two.address)
 
 
+async def test_closed_transport_sends_nothing() -> None:
+    network = MemoryNetwork()
+    one, two = await server(network), await server(network)
+    await one.aclose()
+    one.send([(two.address, b"too late")])
+    two.send([(two.address, b"marker")])
+    assert await two.receive() == [(b"marker", two.address)]
+
+
 async def test_closing_wakes_the_receiver() -> None:
     transport = await server(MemoryNetwork())
 
