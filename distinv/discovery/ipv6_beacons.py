@@ -13,7 +13,7 @@ import socket
 from distinv._util.hosts import is_link_local
 from distinv.transport.group_socket import join_ipv6, share_port
 from distinv.transport.interfaces import ipv6_interfaces, ipv6_zones
-from distinv.transport.sockets import open_ipv6_only
+from distinv.transport.sockets import open_ipv6
 
 
 def ipv6_groups(group: str, host: str, *, server: bool) -> list[str]:
@@ -32,7 +32,7 @@ def _site_local(group: str) -> str:
 
 def open_ipv6_listener(port: int) -> socket.socket:
     """Open a socket for beacons that shares `port` with the other servers. Raises OSError."""
-    shared = open_ipv6_only(socket.SOCK_DGRAM)
+    shared = open_ipv6(socket.SOCK_DGRAM)
     try:
         share_port(shared)
         shared.bind(("::", port))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
@@ -184,6 +185,25 @@ async def host_to_bind(network: Network) -> str:
     check_zone(network.host)
     hosts = [host for host, _ in await resolve(network.host, network.port)]
     return next(filter(can_bind, hosts), hosts[0]) if len(hosts) > 1 else hosts[0]
+
+
+def explain_bind_error(host: str, port: int, medium: str, error: OSError) -> str:
+    """Return the message for a "udp" or "tcp" socket that could not be bound."""
+    if error.errno == errno.EADDRINUSE:
+        return (
+            f"port {port}/{medium} of {host} is in use: stop the program that uses it, choose "
+            "another port, or omit the port to get a free one"
+        )
+    if ":" in host and not ipv6_interfaces():
+        return f"cannot bind {host}, because this machine has no IPv6: use an IPv4 address"
+    if error.errno == errno.EINVAL and is_link_local(host):
+        return f"the link-local address {host} needs its interface, as in [{host}%eth0]:{port}"
+    if error.errno == errno.EADDRNOTAVAIL:
+        everywhere = "::" if ":" in host else EVERYWHERE
+        return (
+            f"this machine has no address {host}: use one of its addresses, or {everywhere} for all"
+        )
+    return f"cannot bind {format_address((host, port))}/{medium}: {error.strerror or error}"
 
 
 async def _advertised(text: str, bound: str, *, allow_remote: bool) -> Address:

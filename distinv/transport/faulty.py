@@ -28,12 +28,11 @@ import json
 import logging
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from heapq import heappop, heappush
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import anyio
 import anyio.lowlevel
@@ -185,10 +184,6 @@ def parse_steering(text: str, usual: FaultSettings) -> tuple[FaultSettings, Cuts
             raise ConfigError(f"unknown fault {name!r}; choose from {names}")
     settings = evolve(usual, **{name: fields[name] for name in _STEERED if name in fields})
     check_faults(settings)
-    return settings, _cuts_of(fields)
-
-
-def _cuts_of(fields: Mapping[str, Any]) -> Cuts:
     cuts = Cuts()
     for name in _CUTS:
         addresses = fields.get(name, [])
@@ -196,7 +191,7 @@ def _cuts_of(fields: Mapping[str, Any]) -> Cuts:
             raise ConfigError(f'{name} must be a list of addresses, such as ["10.0.0.5:4747"]')
         for address in addresses:
             getattr(cuts, name)(parse_cut(name, address))
-    return cuts
+    return settings, cuts
 
 
 def parse_cut(name: str, text: object) -> Address:
@@ -219,14 +214,6 @@ class FaultStats:
     duplicated: int = 0
     delayed: int = 0
     cut: int = 0
-
-
-@frozen(order=True)
-class _Held:
-    due: float
-    order: int
-    address: Address
-    data: bytes
 
 
 class FaultyGroup:
@@ -268,7 +255,8 @@ class FaultyTransport:
         # Mix in the address, so that transports with the same seed do not drop the same datagrams.
         seed = settings.seed
         self._random = Random() if seed is None else Random(f"{seed} {inner.address}")
-        self._held: list[_Held] = []
+        self._held: list[tuple[float, int, Address, bytes]] = []
+        """Heap of the delayed datagrams, each preceded by its due time and a serial number."""
         self._waiting: anyio.CancelScope | None = None
         self._groups: dict[Address, None] = {}
         """Joined groups. Faults for their datagrams are injected by each receiver."""
@@ -286,10 +274,13 @@ class FaultyTransport:
         self._steer()
         now: list[tuple[Address, bytes]] = []
         for address, data in datagrams:
-            if address in self._groups and not self._blocks_to(address):
+            if self._blocks_to(address):
+                self.stats.cut += 1
+                continue
+            if address in self._groups:
                 now.append((address, data))
                 continue
-            copies = self._copies(address)
+            copies = self._random_copies()
             if copies and self._happens(self._settings.delay) and len(self._held) < _HELD_MAX:
                 self._hold(address, data)
                 copies -= 1
@@ -357,13 +348,6 @@ class FaultyTransport:
             steering is not None and steering.cuts.blocks_from(address)
         )
 
-    def _copies(self, address: Address) -> int:
-        """Return how many copies of the next datagram to send to `address`: 0, 1 or 2."""
-        if self._blocks_to(address):
-            self.stats.cut += 1
-            return 0
-        return self._random_copies()
-
     def _random_copies(self) -> int:
         """Randomly choose whether a datagram is lost, passed or duplicated (0, 1 or 2 copies)."""
         if self._happens(self._settings.loss):
@@ -382,17 +366,17 @@ class FaultyTransport:
         self.stats.delayed += 1
         wait_us = self._random.randrange(1, self._settings.delay_max_us + 1)
         due = anyio.current_time() + wait_us / SECOND
-        heappush(self._held, _Held(due, self.stats.delayed, address, data))
+        heappush(self._held, (due, self.stats.delayed, address, data))
         if self._waiting is not None:
             self._waiting.deadline = min(self._waiting.deadline, due)
 
     def _release(self) -> float:
         """Send the delayed datagrams that are due; return the event loop time of the next one."""
         now = anyio.current_time()
-        while self._held and self._held[0].due <= now:
-            held = heappop(self._held)
-            self._inner.send([(held.address, held.data)])
-        return self._held[0].due if self._held else float("inf")
+        while self._held and self._held[0][0] <= now:
+            _, _, address, data = heappop(self._held)
+            self._inner.send([(address, data)])
+        return self._held[0][0] if self._held else float("inf")
 
 
 @frozen

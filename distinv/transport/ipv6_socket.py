@@ -14,13 +14,12 @@ from typing import Any
 from distinv._util.hosts import is_link_local
 from distinv.config import SECOND, Limits, Network
 from distinv.transport.api import Address, Datagram
+from distinv.transport.buffers import Receiver
 from distinv.transport.group_socket import ipv6_group_zone
 from distinv.transport.interfaces import ipv6_zones
-from distinv.transport.lines import reraise_alarm
-from distinv.transport.reply_source import ANCILLARY_BYTES, reply_sources
+from distinv.transport.reply_source import reply_sources
 from distinv.transport.sockets import from_sockaddr, prefer_stable_source, to_sockaddr
 
-_DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _CACHED_MAX = Limits().peers_max
 
@@ -32,9 +31,8 @@ class Ipv6Socket:
         self.socket = bound
         self.address = from_sockaddr(bound.getsockname())
         self._network = network
-        self._buffer = bytearray(_DATAGRAM_BYTES_MAX)
-        self._view = memoryview(self._buffer)
         self._sources = reply_sources(bound)
+        self._receiver = Receiver(bound, self._sources, self._address_of)
         self._destinations: dict[Address, list[tuple[Any, ...]]] = {}
         self._senders: dict[tuple[Any, ...], Address] = {}
         """Like `_destinations`, a cache that expires, because interfaces come and go."""
@@ -56,15 +54,8 @@ class Ipv6Socket:
         destination = destinations[-1]
         if destination[0].startswith("ff"):
             self._select_interface(destination[3])
-        elif self._sources is not None and (source := self._sources.by_peer.get(address)):
-            try:
-                self.socket.sendmsg((data,), source, 0, destination)
-                return
-            except BlockingIOError:
-                raise
-            except OSError:
-                reraise_alarm()
-                del self._sources.by_peer[address]  # The machine may have lost that address.
+        elif self._sources and self._sources.reply(self.socket, data, address, destination):
+            return
         self.socket.sendto(data, destination)
 
     def _destinations_of(self, address: Address) -> list[tuple[Any, ...]]:
@@ -88,27 +79,10 @@ class Ipv6Socket:
     def drain(self, count: int = _BATCH) -> list[Datagram]:
         """Return the waiting datagrams, and record the local address at which each arrived."""
         self._expire_caches()
-        batch: list[Datagram] = []
-        for _ in range(count):
-            try:
-                if self._sources is None:
-                    size, sender = self.socket.recvfrom_into(self._buffer)
-                else:
-                    size, ancillary, _, sender = self.socket.recvmsg_into(
-                        (self._buffer,), ANCILLARY_BYTES
-                    )
-            except BlockingIOError:
-                break
-            except OSError:
-                reraise_alarm()
-                continue  # This ICMP error was for an earlier send, and is now cleared.
-            address = self._senders.get(sender)
-            if address is None:
-                address = self._senders[sender] = from_sockaddr(sender)
-            if self._sources is not None:
-                self._sources.note(address, ancillary)
-            batch.append((bytes(self._view[:size]), address))
-        return batch
+        return self._receiver.drain(count)
+
+    def _address_of(self, sender: tuple[Any, ...]) -> Address:
+        return self._senders.get(sender) or self._senders.setdefault(sender, from_sockaddr(sender))
 
     def _expire_caches(self) -> None:
         now = time.monotonic()

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import socket
 import sys
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from distinv.config import Limits
 from distinv.transport.api import Address
+from distinv.transport.lines import reraise_alarm
 
 Ancillary: TypeAlias = list[tuple[int, int, bytes]]
 """Ancillary data, as returned by `recvmsg` and accepted by `sendmsg`."""
@@ -48,6 +49,20 @@ class ReplySources:
             self.by_peer[peer] = self._known.get(own) or self._make(own)
         if len(self.by_peer) > _PEERS_MAX:
             del self.by_peer[next(iter(self.by_peer))]
+
+    def reply(self, bound: socket.socket, data: bytes, peer: Address, to: tuple[Any, ...]) -> bool:
+        """Send from the address that `peer` used. Return False if the kernel must choose one."""
+        if source := self.by_peer.get(peer):
+            try:
+                bound.sendmsg((data,), source, 0, to)
+                return True
+            except BlockingIOError:
+                raise
+            except OSError:
+                reraise_alarm()
+                # The machine may have lost this address. The peer's next datagram updates it.
+                del self.by_peer[peer]
+        return False
 
     def _make(self, own: bytes) -> Ancillary:
         # Interface 0 lets the routing table choose the outgoing interface.

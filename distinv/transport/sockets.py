@@ -11,6 +11,8 @@ from distinv._util.hosts import is_link_local
 from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, interface_name, ipv6_zones
 
+NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
+"""Exceptions that the socket module raises for network errors and for invalid hosts or ports."""
 _MAPPED = "::ffff:"
 """Prefix under which a dual-stack socket shows an IPv4 address."""
 _IPV6_ADDR_PREFERENCES, _IPV6_PREFER_SRC_PUBLIC = 72, 2
@@ -29,18 +31,14 @@ def open_socket(host: str, kind: int, *, dual_stack: bool = False) -> socket.soc
     """
     if host == "::" or (host == "0.0.0.0" and dual_stack):
         try:
-            return _open_ipv6(kind, only=False)
+            return open_ipv6(kind, only=False)
         except OSError:
             pass  # The system lacks IPv6, or cannot combine the families.
     return socket.socket(family_of(host), kind)
 
 
-def open_ipv6_only(kind: int) -> socket.socket:
-    """Return an IPv6 socket that leaves its port free for an IPv4 socket. Raises OSError."""
-    return _open_ipv6(kind, only=True)
-
-
-def _open_ipv6(kind: int, *, only: bool) -> socket.socket:
+def open_ipv6(kind: int, *, only: bool = True) -> socket.socket:
+    """Return an IPv6 socket. With `only`, it leaves its port free for IPv4. Raises OSError."""
     opened = socket.socket(socket.AF_INET6, kind)
     try:
         opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, only)

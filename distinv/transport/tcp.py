@@ -20,15 +20,13 @@ import anyio
 import anyio.lowlevel
 
 from distinv._util.eventloop import Alarm
-from distinv._util.hosts import format_address
 from distinv.config import SECOND, Limits
 from distinv.errors import ConfigError
-from distinv.transport.addresses import host_to_bind
+from distinv.transport.addresses import explain_bind_error, host_to_bind
 from distinv.transport.api import Address, Datagram, TransportContext
-from distinv.transport.sockets import from_sockaddr
+from distinv.transport.sockets import NOT_AN_ADDRESS, from_sockaddr
 from distinv.transport.tcp_connection import READ_BYTES, Connection, Shared, TcpStats
 from distinv.transport.tcp_sockets import (
-    NOT_AN_ADDRESS,
     connect,
     connect_persistently,
     descriptors_max,
@@ -371,19 +369,5 @@ async def open_tcp(context: TransportContext) -> TcpTransport:
                 raise
             listeners = listen(host, 0, dual_stack=network.dual_stack)
     except OSError as error:
-        raise ConfigError(_explain(host, network.port, error)) from error
+        raise ConfigError(explain_bind_error(host, network.port, "tcp", error)) from error
     return TcpTransport(context, host, listeners)
-
-
-def _explain(host: str, port: int, error: OSError) -> str:
-    if error.errno == errno.EADDRINUSE:
-        return (
-            f"port {port}/tcp of {host} is in use: stop the program that uses it, choose another "
-            "port, or omit the port to get a free one"
-        )
-    if error.errno == errno.EADDRNOTAVAIL:
-        everywhere = "::" if ":" in host else "0.0.0.0"
-        return (
-            f"this machine has no address {host}: use one of its addresses, or {everywhere} for all"
-        )
-    return f"cannot listen on {format_address((host, port))}/tcp: {error.strerror or error}"

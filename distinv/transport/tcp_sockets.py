@@ -13,10 +13,14 @@ import anyio
 import anyio.lowlevel
 
 from distinv.transport.api import Address
-from distinv.transport.sockets import family_of, open_socket, prefer_stable_source, to_sockaddr
+from distinv.transport.sockets import (
+    NOT_AN_ADDRESS,
+    family_of,
+    open_socket,
+    prefer_stable_source,
+    to_sockaddr,
+)
 
-NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
-"""Exceptions that the socket module raises for network errors and for invalid hosts or ports."""
 _BACKLOG = 1_024
 
 

@@ -22,36 +22,33 @@ import anyio.lowlevel
 from attrs import define
 
 from distinv._util.eventloop import SocketReader
-from distinv._util.hosts import format_address, is_link_local
-from distinv.config import SECOND, Limits, Network
+from distinv._util.hosts import format_address
+from distinv.config import SECOND, Network
 from distinv.errors import ConfigError
-from distinv.transport.addresses import EVERYWHERE, host_to_bind, ipv6_host_of
+from distinv.transport.addresses import EVERYWHERE, explain_bind_error, host_to_bind, ipv6_host_of
 from distinv.transport.api import Address, Datagram, TransportContext
-from distinv.transport.buffers import fit_datagrams, request_buffer
+from distinv.transport.buffers import Receiver, fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
-from distinv.transport.interfaces import ipv6_interfaces
 from distinv.transport.ipv6_socket import Ipv6Socket
 from distinv.transport.lines import reraise_alarm
-from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
+from distinv.transport.reply_source import ANCILLARY_BYTES as ANCILLARY_BYTES  # A released name.
+from distinv.transport.reply_source import reply_sources
 from distinv.transport.resolve import is_loopback
 from distinv.transport.sockets import (
+    NOT_AN_ADDRESS,
     family_of,
     from_sockaddr,
-    open_ipv6_only,
+    open_ipv6,
     prefer_stable_source,
     to_sockaddr,
 )
 
 LOGGER = logging.getLogger("distinv.transport")
 
-_DATAGRAM_BYTES_MAX = 65_535
-_BATCH = Limits().turn_datagrams
 _PROBE = b"\0"
 """The probe's payload. It is shorter than any valid datagram, so a receiver drops it at once."""
 _SO_SNDBUFFORCE = 32
 _SO_RCVBUFFORCE = 33
-_NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
-"""Exceptions that the socket module raises for network errors and for invalid hosts or ports."""
 
 
 @define
@@ -88,12 +85,11 @@ class UdpTransport:
         """The family of `_socket`. It is IPv6 only if no IPv4 host is valid as a destination."""
         self._ipv4_address: Address | None = None if ipv4 is None else ipv4.getsockname()
         self._ipv6 = None if ipv6 is None else Ipv6Socket(ipv6, network)
-        self._buffer = bytearray(_DATAGRAM_BYTES_MAX)
-        self._view = memoryview(self._buffer)
         self._sources = None if ipv4 is None else reply_sources(ipv4)
+        self._drain = Receiver(self._socket, self._sources).drain
         reads: list[tuple[socket.socket, Callable[[], list[Datagram]]]] = []
         if ipv4 is not None:
-            reads.append((ipv4, self._drain if self._sources is None else self._drain_with_pktinfo))
+            reads.append((ipv4, self._drain))
         if self._ipv6 is not None:
             reads.append((self._ipv6.socket, self._ipv6.drain))
         self.reader = SocketReader(*reads[0], *reads[1:])
@@ -114,8 +110,7 @@ class UdpTransport:
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         """Pass the datagrams to the kernel, dropping and counting any that it does not accept."""
-        stats = self.stats
-        sources = None if self._sources is None else self._sources.by_peer
+        stats, sources = self.stats, self._sources
         for (host, port), data in datagrams:
             try:
                 if ":" in host and self._ipv6 is not None:
@@ -123,14 +118,13 @@ class UdpTransport:
                 else:
                     # Accept only numeric hosts: peers supply addresses, and DNS would block.
                     socket.inet_pton(self._family, host)
-                    if sources is None or (source := sources.get((host, port))) is None:
-                        self._socket.sendto(data, (host, port))
-                    else:
-                        self._send_from(source, data, (host, port))
+                    peer = (host, port)
+                    if sources is None or not sources.reply(self._socket, data, peer, peer):
+                        self._socket.sendto(data, peer)
                 stats.sent += 1
             except BlockingIOError:
                 stats.dropped_full += 1
-            except _NOT_AN_ADDRESS:
+            except NOT_AN_ADDRESS:
                 reraise_alarm()
                 stats.dropped_failed += 1
                 if _is_group(host):
@@ -144,18 +138,6 @@ class UdpTransport:
             with suppress(ConfigError):
                 set_multicast_interface(self._socket, self._ipv4_address[0], self._network)
 
-    def _send_from(self, source: Ancillary, data: bytes, address: Address) -> None:
-        try:
-            self._socket.sendmsg((data,), source, 0, address)
-        except BlockingIOError:
-            raise
-        except OSError:
-            reraise_alarm()
-            # The machine may have lost this source address. The peer's next datagram updates it.
-            assert self._sources is not None
-            self._sources.by_peer.pop(address, None)
-            self._socket.sendto(data, address)
-
     async def receive(self) -> list[Datagram]:
         """See `Transport.receive`. Raises anyio.ClosedResourceError after `aclose`."""
         batch = await self.reader.next()
@@ -166,44 +148,7 @@ class UdpTransport:
         """See `distinv.transport.lines`."""
         if ":" in address[0] and self._ipv6 is not None:
             return _UdpLine(self, address, self._ipv6.socket.fileno(), self._ipv6.drain)
-        drain = self._drain if self._sources is None else self._drain_with_pktinfo
-        return _UdpLine(self, address, self._socket.fileno(), drain)
-
-    def _drain(self, count: int = _BATCH) -> list[Datagram]:
-        # For large datagrams, reading into one buffer and copying the data out costs a tenth as
-        # much as recvfrom(), which allocates the maximum size each time and then shrinks it.
-        batch: list[Datagram] = []
-        for _ in range(count):
-            try:
-                size, address = self._socket.recvfrom_into(self._buffer)
-            except BlockingIOError:
-                break
-            except OSError:
-                reraise_alarm()
-                continue  # This ICMP error was for an earlier send, and is now cleared.
-            batch.append((bytes(self._view[:size]), address))
-        return batch
-
-    def _drain_with_pktinfo(self, count: int = _BATCH) -> list[Datagram]:
-        """Like `_drain`, but also record the local address at which each datagram arrived.
-
-        This adds about a microsecond to each receive and to each reply.
-        """
-        assert self._sources is not None
-        batch: list[Datagram] = []
-        for _ in range(count):
-            try:
-                size, ancillary, _, address = self._socket.recvmsg_into(
-                    (self._buffer,), ANCILLARY_BYTES
-                )
-            except BlockingIOError:
-                break
-            except OSError:
-                reraise_alarm()
-                continue
-            self._sources.note(address, ancillary)
-            batch.append((bytes(self._view[:size]), address))
-        return batch
+        return _UdpLine(self, address, self._socket.fileno(), self._drain)
 
     async def probe(self, address: Address) -> bool:
         """Return True if the host responds with the ICMP error "port unreachable".
@@ -224,7 +169,7 @@ class UdpTransport:
                         return False
         except (ConnectionRefusedError, ConnectionResetError):  # Windows raises the latter.
             return True
-        except _NOT_AN_ADDRESS:
+        except NOT_AN_ADDRESS:
             return False
         return False
 
@@ -288,7 +233,7 @@ async def open_udp(context: TransportContext) -> UdpTransport:
         try:
             bound = on_error.enter_context(_open(host))
         except OSError as error:
-            raise ConfigError(_explain(host, network.port, error)) from error
+            raise ConfigError(explain_bind_error(host, network.port, "udp", error)) from error
         network = fit_datagrams(network, bound)
         _set_buffers(bound, network.receive_buffer_bytes)
         _bind(bound, host, context)
@@ -305,7 +250,7 @@ async def open_udp(context: TransportContext) -> UdpTransport:
 
 def _open(host: str) -> socket.socket:
     if ":" in host:
-        opened = open_ipv6_only(socket.SOCK_DGRAM)
+        opened = open_ipv6(socket.SOCK_DGRAM)
     else:
         opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
@@ -353,25 +298,7 @@ def _bind(bound: socket.socket, host: str, context: TransportContext) -> None:
         if error.errno == errno.EADDRINUSE and not network.port_explicit:
             bound.bind(to_sockaddr(bound, (host, 0)))
             return
-        raise ConfigError(_explain(host, port, error)) from error
-
-
-def _explain(host: str, port: int, error: OSError) -> str:
-    if error.errno == errno.EADDRINUSE:
-        return (
-            f"port {port}/udp of {host} is in use: stop the program that uses it, choose another "
-            "port, or omit the port to get a free one"
-        )
-    if ":" in host and not ipv6_interfaces():
-        return f"cannot bind {host}, because this machine has no IPv6: use an IPv4 address"
-    if error.errno == errno.EINVAL and is_link_local(host):
-        return f"the link-local address {host} needs its interface, as in [{host}%eth0]:{port}"
-    if error.errno == errno.EADDRNOTAVAIL:
-        everywhere = "::" if ":" in host else EVERYWHERE
-        return (
-            f"this machine has no address {host}: use one of its addresses, or {everywhere} for all"
-        )
-    return f"cannot bind {format_address((host, port))}/udp: {error.strerror or error}"
+        raise ConfigError(explain_bind_error(host, port, "udp", error)) from error
 
 
 def _set_buffers(bound: socket.socket, size_bytes: int) -> None:

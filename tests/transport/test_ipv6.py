@@ -26,6 +26,7 @@ from distinv.transport.interfaces import Ipv6Interface
 from distinv.transport.resolve import resolve
 from distinv.transport.socket_filter import drop_from
 from distinv.transport.sockets import can_bind, open_listener
+from distinv.transport.tcp import open_tcp
 from distinv.transport.tcp_sockets import connect
 from distinv.transport.udp import UdpTransport, open_udp
 
@@ -251,13 +252,14 @@ async def test_machine_without_ipv6_uses_ipv4(monkeypatch) -> None:
             super().__init__(family, *rest, **options)
 
     monkeypatch.setattr(socket, "socket", Ipv4Socket)
-    monkeypatch.setattr("distinv.transport.udp.ipv6_interfaces", list)
+    monkeypatch.setattr("distinv.transport.addresses.ipv6_interfaces", list)
     async with udp("0.0.0.0") as (one,):
         one.send([(("::1", 9), b"x"), (("127.0.0.1", one.address[1]), b"y")])
         assert (await one.receive())[0][0] == b"y"
         assert not await one.probe(("::1", 9))
-    with pytest.raises(ConfigError, match="this machine has no IPv6"):
-        await open_udp(TransportContext(Network(host="::"), server=True))
+    for factory in (open_udp, open_tcp):
+        with pytest.raises(ConfigError, match="this machine has no IPv6"):
+            await factory(TransportContext(Network(host="::"), server=True))
 
 
 async def test_probe_finds_a_closed_ipv6_port() -> None:
