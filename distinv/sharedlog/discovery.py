@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 import anyio
 import anyio.lowlevel
 
+from distinv._util.eventloop import close_shielded
 from distinv.discovery.api import DiscoveryContext
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.records import decode_envelope_untrusted
@@ -51,8 +52,7 @@ class LogDiscovery:
             LOGGER.warning("cannot look for servers in %s: %s", self._log.label, problem)
             return
         finally:
-            with anyio.CancelScope(shield=True):
-                await log.aclose()
+            await close_shielded(log)
         if not records:
             LOGGER.warning("%s is empty or does not exist: check the URL", self._log.label)
         envelopes = filter(None, [decode_envelope_untrusted(each.payload) for each in records])

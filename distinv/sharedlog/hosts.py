@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Awaitable, Callable, Sequence
-from ipaddress import ip_address
 from typing import Generic, Protocol, TypeVar
 
 import anyio
 
 from distinv.errors import ConfigError, LogUnavailable
+from distinv.transport.resolve import is_ip_address
 
 CONNECT_S = 3.0
 """Timeout for connecting to one host, including name lookup, TLS and login."""
@@ -45,7 +45,7 @@ class Hosts(Generic[Host]):
         self, host: Host, name: str, connect: Callable[[str], Awaitable[Connection]]
     ) -> Connection:
         """Resolve `name`, and connect to one of its current addresses as `connect` does."""
-        if _is_address(name):
+        if is_ip_address(name):
             return await connect(name)
         try:
             results = await anyio.getaddrinfo(name, None, type=socket.SOCK_STREAM)
@@ -98,11 +98,3 @@ class Hosts(Generic[Host]):
         if config_errors:
             raise ConfigError(config_errors[0])
         raise LogUnavailable("; ".join(sorted(set(failures))))
-
-
-def _is_address(name: str) -> bool:
-    try:
-        ip_address(name)
-    except ValueError:
-        return False
-    return True

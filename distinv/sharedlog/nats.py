@@ -154,18 +154,15 @@ class NatsLog:
                 raise
 
     async def get(self, name: str) -> bytes | None:
+        fetch = partial(self._stream_api, "MSG.GET", self._blobs, last_by_subj=self._subject(name))
         try:
-            response = await self._stream_api(
-                "MSG.GET", self._blobs, last_by_subj=self._subject(name)
-            )
+            response = await fetch()
         except JetStreamError as error:
             if error.number != _NO_MESSAGE:
                 raise
             if not await self._list(name):
                 return None
-            response = await self._stream_api(
-                "MSG.GET", self._blobs, last_by_subj=self._subject(name)
-            )
+            response = await fetch()
         return b64decode(response["message"].get("data", "")) if response else None
 
     async def names(self) -> Sequence[str]:

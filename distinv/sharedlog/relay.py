@@ -534,7 +534,7 @@ class Relay(Sequencer):
             self.needs_snapshot = header.restored
             if not header.restored:
                 self._add(header.first_entry())
-        self._on_warnings(log_events.SettingsChecked(event.warnings))
+        self._on_warnings(event.warnings)
         self._snapshot = event.snapshot
         self._connected = not self.needs_snapshot
         if self._pending is not None and not self._lost:
@@ -542,13 +542,13 @@ class Relay(Sequencer):
 
     def _on_settings(self, event: log_events.SettingsChecked) -> None:
         self._batch_bytes_max = records.BATCH_BYTES_MAX
-        self._on_warnings(event)
+        self._on_warnings(event.warnings)
 
-    def _on_warnings(self, event: log_events.SettingsChecked) -> None:
-        for warning in event.warnings:
+    def _on_warnings(self, warnings: Sequence[str]) -> None:
+        for warning in warnings:
             if warning not in self.warnings:
                 self.log_message(warning, "warning")
-        self.warnings = event.warnings
+        self.warnings = warnings
 
     def _on_disconnected(self, event: log_events.Disconnected) -> None:
         self._connected = self.needs_snapshot = False
