@@ -11,6 +11,7 @@ from typing import ClassVar, Self
 import anyio
 from attrs import define, field
 
+from distinv._util.eventloop import close_shielded
 from distinv.config import Network
 from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory, Refreshing
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
@@ -221,7 +222,7 @@ class DiscoverySuite(LoopSuite):
                         address=transport.address,
                     )
                 )
-                stack.push_async_callback(_close, made)
+                stack.push_async_callback(close_shielded, made)
                 parties.append(_Party(transport, made))
             failure: Exception | None = None
             async with anyio.create_task_group() as tasks:
@@ -241,11 +242,6 @@ class DiscoverySuite(LoopSuite):
     def _network(self) -> Network:
         """Return network settings with an unused port for announcements."""
         return Network(port=0, beacon_port=free_port())
-
-
-async def _close(resource: Discovery) -> None:
-    with anyio.CancelScope(shield=True):
-        await resource.aclose()
 
 
 async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes) -> None:

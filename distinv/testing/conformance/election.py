@@ -16,7 +16,7 @@ from distinv.testing.conformance.election_harness import (
     TIMING,
     ElectionHarness,
 )
-from distinv.testing.conformance.suite import DeterministicSuite, check_growth, noise
+from distinv.testing.conformance.suite import DeterministicSuite, check_growth, deliver_noise, noise
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 10 * SECOND
@@ -66,9 +66,7 @@ class ElectionSuite(DeterministicSuite):
         """The only server of a cluster nominates itself."""
         net = ElectionHarness(self.factory, 1)
         net.suspect([1], None)
-        assert net.run_until_nominated(SECOND), (
-            f"no nomination within a second; {net.format_trace()}"
-        )
+        net.require(net.run_until_nominated(SECOND), "no nomination within a second")
 
     @pytest.mark.parametrize("count", [2, 3, 5, 7])
     def test_without_faults_all_nominate_the_same(self, count: int) -> None:
@@ -78,17 +76,15 @@ class ElectionSuite(DeterministicSuite):
         """
         net = self._leaderless(count)
         net.suspect(net.alive(), count)
-        assert net.run_until_nominated(SECOND), (
-            f"no nomination within a second; {net.format_trace()}"
-        )
+        net.require(net.run_until_nominated(SECOND), "no nomination within a second")
         net.run(net.now + ANSWER_US // 2)
         if not self.agrees:
             pytest.skip(
                 "this election plugin does not guarantee that all servers nominate the same "
                 "candidate"
             )
-        assert len(net.nominated()) == 1, (
-            f"servers nominated different candidates: {net.nominated()}; {net.format_trace()}"
+        net.require(
+            len(net.nominated()) == 1, f"servers nominated different candidates: {net.nominated()}"
         )
 
     @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
@@ -119,10 +115,8 @@ class ElectionSuite(DeterministicSuite):
             nominee = net.run_until_nominated(TIMEOUT_US)
             assert nominee is not None, f"no server was nominated; {net.format_trace()}"
             net.kill(nominee)
-            found = net.run(net.now + TIMEOUT_US, lambda: net.leader is not None)  # noqa: B023
-            assert found, (
-                f"seed {seed}: no leader after nominee {nominee} crashed; {net.format_trace()}"
-            )
+            found = net.run_until_elected(TIMEOUT_US)
+            net.require(found, f"seed {seed}: no leader after nominee {nominee} crashed")
 
     def test_a_crash_in_the_middle_costs_a_round_only(self) -> None:
         """A leader is elected even if servers crash at any point of the election."""
@@ -134,8 +128,8 @@ class ElectionSuite(DeterministicSuite):
             net.run(400_000)
             if net.leader is None:
                 net.suspect(net.alive(), None, within_us=100_000)
-            found = net.run(net.now + TIMEOUT_US, lambda: net.leader is not None)  # noqa: B023
-            assert found, f"seed {seed}: no leader; {net.format_trace()}"
+            found = net.run_until_elected(TIMEOUT_US)
+            net.require(found, f"seed {seed}: no leader")
 
     def test_voters_come_and_go_in_the_middle(self) -> None:
         """After the voter set changes during an election, only current voters are nominated.
@@ -153,9 +147,7 @@ class ElectionSuite(DeterministicSuite):
             changed = net.now
             net.run(changed + TIMEOUT_US, lambda: bool(net.nominated(changed)))  # noqa: B023
             nominees = net.nominated(changed)
-            assert nominees, (
-                f"seed {seed}: no nomination after the voter set changed; {net.format_trace()}"
-            )
+            net.require(nominees, f"seed {seed}: no nomination after the voter set changed")
             assert set(nominees) <= set(voters), (
                 f"seed {seed}: one of the nominated servers {nominees} is not a voter; "
                 f"{net.format_trace()}"
@@ -201,9 +193,7 @@ class ElectionSuite(DeterministicSuite):
                     lambda election: election.on_leader(NodeId(count), ballot, net.now),  # noqa: B023
                 )
                 net.run(net.now + TIMEOUT_US)
-                assert len(net.nominations) == begun, (
-                    f"nomination after on_leader(); {net.format_trace()}"
-                )
+                net.require(len(net.nominations) == begun, "nomination after on_leader()")
 
     def test_under_a_leader_that_all_hear_nobody_is_nominated(self) -> None:
         """Under a healthy leader, nominations and election messages stop.
@@ -234,13 +224,11 @@ class ElectionSuite(DeterministicSuite):
         """An election needs few messages, because they compete with heartbeats for the network."""
         net = self._leaderless(7, elects=True)
         net.suspect(net.alive(), 7)
-        found = net.run(2 * SECOND, lambda: net.leader is not None)
-        assert found, f"no leader within two seconds; {net.format_trace()}"
+        found = net.run_until_elected(2 * SECOND)
+        net.require(found, "no leader within two seconds")
         net.run(net.now + SETTLE_US)
         count = len(net.sends)
-        assert count <= ROUND_SENDS_MAX, (
-            f"too many messages for six servers: {count}; {net.format_trace()}"
-        )
+        net.require(count <= ROUND_SENDS_MAX, f"too many messages for six servers: {count}")
 
     def test_as_long_as_nobody_leads_it_keeps_within_its_budget(self) -> None:
         """While there is no leader, the plugin stays within the core's rate limits.
@@ -290,18 +278,13 @@ class ElectionSuite(DeterministicSuite):
         """
         random = Random(11)
         for state in ("idle", "electing", "following"):
-            net = self._in_state(state)
+            net = ElectionHarness(self.factory, 3)
+            if state == "electing":
+                net.call(2, lambda election: election.on_suspect(NodeId(3), 0))
+            elif state == "following":
+                net.lead(3)
             for body in noise(random, self._bodies()):
-                try:
-                    net.call(2, lambda election: election.on_message(NodeId(1), body, net.now))  # noqa: B023
-                except AssertionError:
-                    raise
-                except Exception as error:
-                    start = f"{body[:40]!r}{'…' if len(body) > 40 else ''} ({len(body)} bytes)"
-                    raise AssertionError(
-                        f"the message {start} caused {error!r} while the election was in state "
-                        f"{state!r}"
-                    ) from error
+                deliver_noise(net, body, f"an election in state {state!r}")
 
     def test_garbage_is_not_remembered(self) -> None:
         """Malformed messages do not make memory grow, because a server runs for months."""
@@ -328,9 +311,7 @@ class ElectionSuite(DeterministicSuite):
         calm = net.now
         net.run(calm + TIMEOUT_US)
         late = [when for when, _, _ in net.sends[sent:] if when > calm]
-        assert not late, (
-            f"{len(late)} messages were sent long after the election; {net.format_trace()}"
-        )
+        net.require(not late, f"{len(late)} messages were sent long after the election")
 
     # --- whole clusters -----------------------------------------------------------------------
 
@@ -380,14 +361,6 @@ class ElectionSuite(DeterministicSuite):
         net.suspect(net.alive(), 4)
         net.run(SECOND)
         return list(dict.fromkeys(send.body for _, _, send in net.sends))[:200]
-
-    def _in_state(self, state: str) -> ElectionHarness:
-        net = ElectionHarness(self.factory, 3)
-        if state == "electing":
-            net.call(2, lambda election: election.on_suspect(NodeId(3), 0))
-        elif state == "following":
-            net.lead(3)
-        return net
 
 
 def _busiest(events: list[tuple[int, NodeId]]) -> tuple[int, int, int]:

@@ -128,6 +128,10 @@ class ElectionHarness(Harness[Election, ElectionAction]):
         self.run(self.now + within_us, lambda: bool(self.nominated()))
         return next(iter(self.nominated()), None)
 
+    def run_until_elected(self, within_us: int) -> bool:
+        """Run until there is a leader. Return False on timeout."""
+        return self.run(self.now + within_us, lambda: self.leader is not None)
+
     # --- state --------------------------------------------------------------------------------
 
     def alive(self) -> list[NodeId]:

@@ -53,9 +53,7 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
     def call(self, node: int, method: Callable[[MachineT], Iterable[ActionT]]) -> list[ActionT]:
         """Call one machine as a server would, and execute the actions that it returns."""
         returned = method(self.machines[NodeId(node)])
-        assert returned is not None, (
-            f"the plugin must return actions, not None; {self.format_trace()}"
-        )
+        self.require(returned is not None, "the plugin must return actions, not None")
         actions = list(returned)
         self.act(NodeId(node), actions)
         return actions
@@ -70,8 +68,8 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
         steps = 0
         while not (stopped := stop()) and (step := self._next(late_us)) and step[0] <= until:
             steps += 1
-            assert steps <= _STEPS_MAX, (
-                f"the run exceeded {_STEPS_MAX} messages and deadlines; {self.format_trace()}"
+            self.require(
+                steps <= _STEPS_MAX, f"the run exceeded {_STEPS_MAX} messages and deadlines"
             )
             self.now = max(self.now, step[0])
             step[1]()
@@ -94,6 +92,10 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
 
     def note(self, line: str) -> None:
         self.lines.append(f"  {self.now / 1000:9.3f} ms  {line}")
+
+    def require(self, condition: object, problem: str) -> None:
+        """Fail with `problem` and the trace, unless `condition` is true."""
+        assert condition, f"{problem}; {self.format_trace()}"
 
     def format_trace(self) -> str:
         """Return the last lines of the trace, for a failure message."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from importlib.util import find_spec
 from typing import Self
 
-import anyio
 import pytest
 
 from distinv.testing.conformance.suite import Suite
@@ -15,9 +14,6 @@ DEADLINE_S = 20
 ATTEMPT_S = 0.2
 """Time to wait for a datagram before assuming that it was lost and resending it."""
 ATTEMPTS = 50
-
-ENDED = anyio.ClosedResourceError
-"""Exception raised when a resource is closed while a task is waiting on it."""
 
 
 class LoopSuite(Suite):

@@ -11,7 +11,7 @@ from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.testing.conformance.multicast_harness import MulticastHarness
-from distinv.testing.conformance.suite import DeterministicSuite, check_growth, noise
+from distinv.testing.conformance.suite import DeterministicSuite, check_growth, deliver_noise, noise
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 5 * SECOND
@@ -48,7 +48,6 @@ class MulticastSuite(DeterministicSuite):
         net = MulticastHarness(self.factory, count)
         net.send_many(MESSAGES)
         net.run(TIMEOUT_US)
-        net.check()
         net.check_complete()
 
     def test_bodies_of_any_size_arrive(self) -> None:
@@ -57,7 +56,6 @@ class MulticastSuite(DeterministicSuite):
         for size in (0, 1, 50, 1_200, 40_000, 1 << 20):
             net.send(1, b"%d " % size + bytes(size))
         net.run(TIMEOUT_US)
-        net.check()
         net.check_complete()
 
     def test_equal_bodies_are_different_messages(self) -> None:
@@ -66,7 +64,6 @@ class MulticastSuite(DeterministicSuite):
         for _ in range(10):
             net.send(1, b"still here")
         net.run(TIMEOUT_US)
-        net.check()
         net.check_complete()
 
     def test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls(self) -> None:
@@ -123,7 +120,6 @@ class MulticastSuite(DeterministicSuite):
         for number in range(6):
             net.send(1, b"to three %d" % number, peers=(2, 3, 4))
         net.run(net.now + TIMEOUT_US)
-        net.check()
         net.check_complete()
 
     # --- deadlines ----------------------------------------------------------------------------
@@ -152,13 +148,7 @@ class MulticastSuite(DeterministicSuite):
         net.send_many(5)
         net.run(TIMEOUT_US)
         for body in noise(random, net.bodies()):
-            try:
-                actions = net.call(2, lambda each: each.on_message(NodeId(1), body, net.now))  # noqa: B023
-            except AssertionError:
-                raise
-            except Exception as error:
-                start = f"{body[:40]!r}{'…' if len(body) > 40 else ''} ({len(body)} bytes)"
-                raise AssertionError(f"{start} raised {error!r}") from error
+            actions = deliver_noise(net, body, "the multicast")
             assert len(actions) <= ACTIONS_MAX, f"{body[:40]!r} caused {len(actions)} actions"
 
     def test_garbage_is_not_remembered_without_bound(self) -> None:

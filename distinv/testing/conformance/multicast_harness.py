@@ -108,9 +108,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
             pair = f"from {source} to {to}"
             every = Counter(body for part in sent for body in part)
             for body, count in Counter(delivered).items():
-                assert body in every, (
-                    f"{pair}: {format_body(body)} was never sent; {self.format_trace()}"
-                )
+                self.require(body in every, f"{pair}: {format_body(body)} was never sent")
                 assert count <= every[body], (
                     f"{pair}: {format_body(body)} was sent {every[body]} times and delivered "
                     f"{count} times; {self.format_trace()}"
@@ -121,7 +119,8 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
             )
 
     def check_complete(self) -> None:
-        """Assert that every message sent was delivered."""
+        """Assert that every message sent was delivered, once and in order."""
+        self.check()
         for (source, to), sent in self._sent.items():
             expected = [body for part in sent for body in part]
             delivered = self._delivered.get((source, to), [])
@@ -135,9 +134,8 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         """Assert that `to` delivered all of `bodies` from `source`."""
         delivered = self._delivered.get((source, to), [])
         missing = [body for body in bodies if body not in delivered]
-        assert not missing, (
-            f"the messages {missing} from server {source} never reached server {to}; "
-            f"{self.format_trace()}"
+        self.require(
+            not missing, f"the messages {missing} from server {source} never reached server {to}"
         )
 
     def bodies(self) -> list[bytes]:
@@ -197,7 +195,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
     def _deliver(self, to: NodeId, action: Deliver) -> None:
         self.note(f"{to} delivers {format_body(action.body)} from {action.source}")
-        assert action.source != to, f"server {to} delivered its own message; {self.format_trace()}"
+        self.require(action.source != to, f"server {to} delivered its own message")
         self._delivered.setdefault((action.source, to), []).append(action.body)
         if isinstance(self.machines[action.source], Acknowledged):
             self._acknowledge(to, action)

@@ -6,7 +6,8 @@ import os
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from pathlib import Path
 from random import Random
 from typing import ClassVar, Self
@@ -32,7 +33,7 @@ from distinv.testing.conformance.storage_fixtures import (
     IDENTITY,
     PROMISE,
     Contents,
-    assert_rejected,
+    assert_reads,
     base_at,
     commits,
     common_prefix_length,
@@ -46,6 +47,7 @@ from distinv.testing.conformance.storage_fixtures import (
     invalid_commits,
     killed_after,
     log_of,
+    must_reject,
     records_of,
     summarize,
     written_blocks,
@@ -141,8 +143,9 @@ class StorageSuite(Suite):
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, *records_of(old)])
             storage.commit([TruncateRecord(1), *records_of(new)])
-            assert storage.read(1, 3, 10_000) == [old[0], *new], "read() returned wrong entries"
-            assert_rejected(storage, "reading a truncated entry", lambda: storage.read(4, 4, 100))
+            assert_reads(storage, [old[0], *new], "after a commit")
+            with must_reject("reading a truncated entry"):
+                storage.read(4, 4, 100)
         self._assert_recovers(tmp_path, [old[0], *new])
 
     def test_one_commit_may_truncate_and_write_repeatedly(self, tmp_path: Path) -> None:
@@ -164,7 +167,7 @@ class StorageSuite(Suite):
                 ]
             )
             whole = [*old[:2], middle[0], *new]
-            assert storage.read(1, 4, 10_000) == whole, "read() returned wrong entries"
+            assert_reads(storage, whole, "after a commit")
             storage.commit([TruncateRecord(1), TruncateRecord(0), *records_of(log_of(b"other"))])
         self._assert_recovers(tmp_path, log_of(b"other"))
 
@@ -187,7 +190,7 @@ class StorageSuite(Suite):
         entries = log_of(*(os.urandom(LARGE_BYTES // 3) for _ in range(3)), b"end")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, *records_of(entries)])
-            assert storage.read(1, 4, 2 * LARGE_BYTES) == entries, "read() returned wrong entries"
+            assert_reads(storage, entries, "after a commit")
         self._assert_recovers(tmp_path, entries)
 
     def test_what_was_recovered_stays_what_it_was(self, tmp_path: Path) -> None:
@@ -220,19 +223,13 @@ class StorageSuite(Suite):
                 storage.commit(records_of([entry]))
             storage.commit([base_at(entries[1].position)])
             storage.commit([base_at(entries[3].position)])
-            assert storage.read(5, 7, 10_000) == entries[4:7], (
-                "read() returned the wrong entries after the log was compacted"
-            )
+            assert_reads(storage, entries[4:7], "after the log was compacted")
             storage.commit([TruncateRecord(5), *records_of(entries[5:])])
-            assert storage.read(5, 9, 10_000) == entries[4:], (
-                "read() returned the wrong entries after an append"
-            )
+            assert_reads(storage, entries[4:], "after an append")
         self._assert_recovers(tmp_path, entries[4:], base_at(entries[3].position))
         with self._open(tmp_path) as (storage, _):
             storage.commit([base_at(entries[3].position)])  # Repeat the current base.
-            assert storage.read(5, 9, 10_000) == entries[4:], (
-                "committing the same compaction point twice changed the log"
-            )
+            assert_reads(storage, entries[4:], "after the compaction point was repeated")
             storage.commit([TruncateRecord(4)])
         self._assert_recovers(tmp_path, [], base_at(entries[3].position))
 
@@ -259,12 +256,13 @@ class StorageSuite(Suite):
             for entry in old:
                 storage.commit(records_of([entry]))
             storage.commit([base])
-            assert_rejected(storage, "reading a discarded entry", lambda: storage.read(4, 6, 100))
+            with must_reject("reading a discarded entry"):
+                storage.read(4, 6, 100)
         self._assert_recovers(tmp_path, [], base)
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(new[:2]))
             storage.commit([TruncateRecord(first), *records_of(new[1:])])
-            assert storage.read(first, first + 2, 10_000) == new, "read() returned wrong entries"
+            assert_reads(storage, new, "after a commit")
         whole = Contents(7, "shop «süd»", BALLOT, tuple(new), BOOTSTRAP, base)
         compare("after a new base", self._recover(tmp_path), whole)
 
@@ -285,11 +283,11 @@ class StorageSuite(Suite):
                     TruncateRecord(5),
                 ]
             )
-            assert storage.read(5, 5, 10_000) == new[2:3], "read() returned wrong entries"
+            assert_reads(storage, new[2:3], "after a commit")
         self._assert_recovers(tmp_path, new[2:3], base_at(new[1].position))
         with self._open(tmp_path) as (storage, _):
             storage.commit([*records_of(new[3:]), last, *records_of(end)])
-            assert storage.read(31, 31, 10_000) == end, "read() returned wrong entries"
+            assert_reads(storage, end, "after a commit")
         self._assert_recovers(tmp_path, end, last)
 
     @pytest.mark.parametrize(("first", "last"), [(1, 1), (3, 3), (3, 5), (1, 4), (6, 6)])
@@ -304,12 +302,9 @@ class StorageSuite(Suite):
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
             storage.commit([base_at(entries[2].position)])
-            assert_rejected(
-                storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
-            )
-            assert storage.read(4, 5, 1_000) == entries[3:], (
-                "read() returned the wrong entries after an earlier read had failed"
-            )
+            with must_reject(f"read({first}, {last})"):
+                storage.read(first, last, 100)
+            assert_reads(storage, entries[3:], "after an earlier read had failed")
 
     # --- reading ------------------------------------------------------------------------------
 
@@ -347,12 +342,9 @@ class StorageSuite(Suite):
         entries = log_of(b"a", b"b")
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
-            assert_rejected(
-                storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
-            )
-            assert storage.read(1, 2, 1_000) == entries, (
-                "read() returned the wrong entries after an earlier read had failed"
-            )
+            with must_reject(f"read({first}, {last})"):
+                storage.read(first, last, 100)
+            assert_reads(storage, entries, "after an earlier read had failed")
 
     def test_other_threads_read_while_one_commits(self, tmp_path: Path) -> None:
         """`read()` works from any thread, also during a commit.
@@ -360,55 +352,32 @@ class StorageSuite(Suite):
         A server calls `recover()` and `commit()` in separate worker threads.
         """
         entries = log_of(*(b"%d" % number * 100 for number in range(60)))
-        problems: list[str] = []
         committed = 1
         done = threading.Event()
 
         def read() -> None:
-            while not problems:
-                is_last, last = done.is_set(), committed
-                try:
-                    if storage.read(1, last, 1 << 20) != entries[:last]:
-                        problems.append(f"reading 1..{last} returned wrong entries")
-                except Exception as error:
-                    problems.append(f"reading 1..{last} raised {error!r}")
-                if is_last:
-                    return
+            while not done.is_set():
+                assert_reads(storage, entries[:committed], "during a commit")
+            assert_reads(storage, entries[:committed], "in another thread")
 
-        with self._open_in_a_thread(tmp_path) as (storage, _):
+        with closing(self._new(tmp_path)) as storage, ThreadPoolExecutor(2) as pool:
+            with ThreadPoolExecutor(1) as opener:
+                error = opener.submit(storage.recover).exception()
+            assert error is None, f"recover() raised {error!r} in a worker thread"
             storage.commit(records_of(entries[:1]))
-            readers = [threading.Thread(target=read) for _ in range(2)]
-            for reader in readers:
-                reader.start()
+            readers = [pool.submit(read) for _ in range(2)]
             try:
-                for number, entry in enumerate(entries[1:], 2):
+                for entry in entries[1:]:
                     storage.commit(records_of([entry]))
-                    committed = number
+                    committed = entry.index
             finally:
                 done.set()
-                for reader in readers:
-                    reader.join()
-        assert not problems, problems[0]
+        for reader in readers:
+            assert not reader.exception(), f"a reading thread raised {reader.exception()!r}"
 
     # --- invalid use --------------------------------------------------------------------------
 
-    @pytest.mark.parametrize(
-        "what",
-        [
-            "a gap in the log",
-            "a duplicate entry",
-            "a wrong hash",
-            "a truncation past the end of the log",
-            "a truncation at a negative index",
-            "a truncation of entries that were already compacted",
-            "an entry whose index was already compacted",
-            "a compaction point that moves backwards",
-            "a repeated compaction point with a different hash",
-            "two conflicting compaction records for the same entry",
-            "a compaction point before the first log entry",
-            "a different identity",
-        ],
-    )
+    @pytest.mark.parametrize("what", [*invalid_commits()])
     def test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing(
         self, tmp_path: Path, what: str
     ) -> None:
@@ -420,15 +389,12 @@ class StorageSuite(Suite):
         first = log_of(b"a")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, *records_of(first)])
-            assert_rejected(
-                storage, what, lambda: storage.commit([PROMISE, *invalid_commits()[what]])
-            )
-            assert_rejected(
-                storage, "a commit that follows a failed commit", lambda: storage.commit([PROMISE])
-            )
-            assert_rejected(
-                storage, "a read that follows a failed commit", lambda: storage.read(1, 1, 100)
-            )
+            with must_reject(what):
+                storage.commit([PROMISE, *invalid_commits()[what]])
+            with must_reject("a commit that follows a failed commit"):
+                storage.commit([PROMISE])
+            with must_reject("a read that follows a failed commit"):
+                storage.read(1, 1, 100)
         found = self._recover(tmp_path)
         assert found.promised == NO_BALLOT, "part of the failed commit was kept"
         assert list(found.entries) == first, "the failed commit changed the log"
@@ -438,27 +404,27 @@ class StorageSuite(Suite):
 
         A commit before recovery could overwrite existing data.
         """
-        storage = self.factory(StorageContext(tmp_path / "node"))
-        try:
-            assert_rejected(
-                storage, "commit() before recover()", lambda: storage.commit([IDENTITY])
-            )
+        with closing(self._new(tmp_path)) as storage:
+            with must_reject("commit() before recover()"):
+                storage.commit([IDENTITY])
             storage.recover()
-            assert_rejected(storage, "a second recover()", storage.recover)
+            with must_reject("a second recover()"):
+                storage.recover()
             storage.commit([IDENTITY, *records_of(log_of(b"a"))])
-        finally:
-            storage.close()
         storage.close()
-        assert_rejected(storage, "commit() after close()", lambda: storage.commit([PROMISE]))
-        assert_rejected(storage, "read() after close()", lambda: storage.read(1, 1, 100))
+        with must_reject("commit() after close()"):
+            storage.commit([PROMISE])
+        with must_reject("read() after close()"):
+            storage.read(1, 1, 100)
 
     def test_a_directory_is_locked_while_it_is_open(self, tmp_path: Path) -> None:
         """An open directory is locked, because two servers using it would share one vote."""
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])
-            second = self.factory(StorageContext(tmp_path / "node"))
+            second = self._new(tmp_path)
             try:
-                assert_rejected(second, "recover() on a locked directory", second.recover)
+                with must_reject("recover() on a locked directory"):
+                    second.recover()
             finally:
                 if second is not storage:
                     second.close()
@@ -588,27 +554,13 @@ class StorageSuite(Suite):
 
     # --- helpers ------------------------------------------------------------------------------
 
-    @contextmanager
-    def _open(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
-        storage = self.factory(StorageContext(directory / "node"))
-        try:
-            yield storage, storage.recover()
-        finally:
-            storage.close()
+    def _new(self, directory: Path) -> Storage:
+        return self.factory(StorageContext(directory / "node"))
 
     @contextmanager
-    def _open_in_a_thread(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
-        """Open the storage, calling `recover()` in a worker thread as a server does."""
-        storage = self.factory(StorageContext(directory / "node"))
-        found: list[Recovered] = []
-        thread = threading.Thread(target=lambda: found.append(storage.recover()))
-        try:
-            thread.start()
-            thread.join()
-            assert found, "recover() failed in a worker thread"
-            yield storage, found[0]
-        finally:
-            storage.close()
+    def _open(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
+        with closing(self._new(directory)) as storage:
+            yield storage, storage.recover()
 
     def _recover(self, directory: Path) -> Contents:
         with self._open(directory) as (_, recovered):
@@ -657,9 +609,7 @@ class StorageSuite(Suite):
         return states
 
     def _copy(self, directory: Path) -> Path:
-        node = directory / "copy" / "node"
-        shutil.copytree(directory / "node", node)
-        return node
+        return shutil.copytree(directory / "node", directory / "copy" / "node")
 
     def _commit_forever(self, directory: Path, report: Callable[[int], None]) -> None:
         with self._open(directory) as (storage, _):

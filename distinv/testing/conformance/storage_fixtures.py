@@ -7,6 +7,7 @@ import shutil
 import signal
 import warnings
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -102,14 +103,19 @@ def compare(when: str, found: Contents, expected: Contents) -> None:
         assert actual == wanted, f"{when}: {name} is {actual!r}, expected {wanted!r}"
 
 
+def assert_reads(storage: Storage, entries: list[Entry], when: str) -> None:
+    first, last = entries[0].index, entries[-1].index
+    assert storage.read(first, last, 1 << 30) == entries, (
+        f"read({first}, {last}) returned wrong entries {when}"
+    )
+
+
 def common_prefix_length(one: Sequence[Entry], other: Sequence[Entry]) -> int:
     pairs = zip(one, other, strict=False)
     return next((at for at, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
 
 
-def summarize(found: Contents | None) -> str:
-    if found is None:
-        return "an error"
+def summarize(found: Contents) -> str:
     birth = "no bootstrap record" if found.birth == EMPTY.birth else "bootstrap record set"
     after = f" after {found.base.position.index}" if found.base else ""
     entries = f"{len(found.entries)} entries{after}"
@@ -191,14 +197,15 @@ def invalid_commits() -> dict[str, list[Record]]:
     }
 
 
-def assert_rejected(storage: Storage, what: str, call: Callable[[], object]) -> None:
+@contextmanager
+def must_reject(what: str) -> Iterator[None]:
     try:
-        call()
+        yield
     except StorageError:
         return
     except Exception as error:
         raise AssertionError(f"{what} raised {error!r} instead of StorageError") from error
-    raise AssertionError(f"{type(storage).__name__} must reject {what} with StorageError")
+    raise AssertionError(f"the storage must reject {what} with StorageError")
 
 
 # --- files ------------------------------------------------------------------------------------

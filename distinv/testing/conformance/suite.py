@@ -15,7 +15,7 @@ from typing import Any, Self
 from distinv.election.api import Election
 from distinv.entry import NodeId
 from distinv.multicast.api import Multicast
-from distinv.testing.conformance.harness import Harness
+from distinv.testing.conformance.harness import Harness, format_body
 
 NOISE_BYTES = (0, 1, 2, 7, 64, 1_000, 10_000)
 """Lengths of the garbage messages, in bytes."""
@@ -146,6 +146,16 @@ def noise(random: Random, real: list[bytes]) -> Iterator[bytes]:
             at = random.randrange(len(body))
             yield body[:at] + bytes([body[at] ^ (1 << random.randrange(8))]) + body[at + 1 :]
             yield body * 50
+
+
+def deliver_noise(net: Harness[Any, Any], body: bytes, receiver: str) -> list[Any]:
+    """Give server 2 a malformed message, and return its actions. Fail if the plugin raises."""
+    try:
+        return net.call(2, lambda plugin: plugin.on_message(NodeId(1), body, net.now))
+    except AssertionError:
+        raise
+    except Exception as error:
+        raise AssertionError(f"{format_body(body)} caused {error!r} in {receiver}") from error
 
 
 def check_growth(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import ClassVar, Self
 
@@ -12,7 +12,7 @@ import pytest
 
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
-from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, ENDED, LoopSuite
+from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
 from distinv.transport.addresses import EVERYWHERE
 from distinv.transport.api import (
     Address,
@@ -120,11 +120,11 @@ class TransportSuite(LoopSuite):
                 f"payload_bytes is {one.payload_bytes}, but must be at least {PAYLOAD_BYTES_MIN}"
             )
             data = bytes(number % 256 for number in range(size))
-            source = await self._send_until_received(one, two, data)
+            source = await _send_to(two.address, one, two, data)
             assert source == one.address, (
                 f"the transport reported the sender as {source} instead of {one.address}"
             )
-            answered = await self._send_until_received(two, one, data[::-1], to=source)
+            answered = await _send_to(source, two, one, data[::-1])
             assert answered == two.address, (
                 f"the transport reported the wrong sender address for the reply: {answered}"
             )
@@ -145,7 +145,7 @@ class TransportSuite(LoopSuite):
             self._open(1, Network(host="127.0.0.3", port=0)) as (two,),
         ):
             for sender, receiver, host in ((one, two, "127.0.0.2"), (two, one, "127.0.0.3")):
-                source = await self._send_until_received(sender, receiver, host.encode())
+                source = await _send_to(receiver.address, sender, receiver, host.encode())
                 assert source == sender.address == (host, sender.address[1]), (
                     f"the sender must bind {host} and reports the address {sender.address}, but "
                     f"its datagram came from {source}; bind every socket to network.host"
@@ -157,7 +157,7 @@ class TransportSuite(LoopSuite):
             self._open(1, Network(host=EVERYWHERE, port=0)) as (one,),
             self._open(1) as (two,),
         ):
-            source = await self._send_until_received(one, two, b"from anywhere")
+            source = await _send_to(two.address, one, two, b"from anywhere")
             # On a simulated network, 0.0.0.0 is an ordinary host that does not include loopback.
             loopback = ("127.0.0.1", source[1])
             is_simulated = loopback == two.address or await two.probe(loopback)
@@ -165,13 +165,13 @@ class TransportSuite(LoopSuite):
                 f"the transport reported the sender as {source}, which other machines cannot "
                 "reply to; report the host that the datagram came from"
             )
-            await self._send_until_received(two, one, b"reply", to=source)
+            await _send_to(source, two, one, b"reply")
 
     async def test_a_client_receives_replies_at_its_source_address(self) -> None:
         """A client gets the replies to its source address, and sees the server as their sender."""
         async with self._open(1) as (server,), self._open(1, server=False) as (client,):
-            source = await self._send_until_received(client, server, b"request")
-            answered = await self._send_until_received(server, client, b"reply", to=source)
+            source = await _send_to(server.address, client, server, b"request")
+            answered = await _send_to(source, server, client, b"reply")
             assert answered == server.address, (
                 f"the client reported the sender as {answered} instead of {server.address}"
             )
@@ -185,7 +185,7 @@ class TransportSuite(LoopSuite):
             is_reliable = reliability_of(one)
             for target in (two.address, *BAD_ADDRESSES):
                 assert is_reliable(target) in (True, False), "is_reliable() must return a bool"
-            await self._send_until_received(one, two, b"first")
+            await _send_to(two.address, one, two, b"first")
             if not is_reliable(two.address):
                 return
             sent = [b"%d" % number for number in range(50)]
@@ -204,8 +204,8 @@ class TransportSuite(LoopSuite):
             if not getattr(client, "resolves_names", False):
                 return
             named = ("localhost", server.address[1])
-            source = await self._send_until_received(client, server, b"request", to=named)
-            answered = await self._send_until_received(server, client, b"reply", to=source)
+            source = await _send_to(named, client, server, b"request")
+            answered = await _send_to(source, server, client, b"reply")
             assert answered == named, (
                 f"the client reported the sender as {answered} instead of {named}"
             )
@@ -257,12 +257,10 @@ class TransportSuite(LoopSuite):
     async def test_receive_returns_at_least_one(self) -> None:
         """`receive()` never returns an empty list, which would make the caller spin."""
         async with self._open(2) as (one, two):
-            await self._send_until_received(one, two, b"once")
-            empty = 0
+            await _send_to(two.address, one, two, b"once")
             with anyio.move_on_after(ATTEMPT_S):
                 while True:
-                    empty += not await two.receive()
-                    assert empty == 0, "receive() returned no datagrams"
+                    assert await two.receive(), "receive() returned no datagrams"
 
     @pytest.mark.parametrize("target", BAD_ADDRESSES)
     async def test_what_cannot_be_sent_is_lost_and_nothing_is_raised(self, target: Address) -> None:
@@ -275,7 +273,7 @@ class TransportSuite(LoopSuite):
             await three.aclose()
             one.send([(target, b"to nobody"), (closed, b"gone"), (two.address, b"after that")])
             one.send([(two.address, b"x" * 70_000), (two.address, b""), (target, b"")])
-            await self._send_until_received(one, two, b"still there")
+            await _send_to(two.address, one, two, b"still there")
 
     # --- cancellation and closing -------------------------------------------------------------
 
@@ -285,12 +283,12 @@ class TransportSuite(LoopSuite):
             with anyio.move_on_after(0.01) as scope:
                 await two.receive()
             assert scope.cancelled_caught, "receive() returned although nothing was sent"
-            await self._send_until_received(one, two, b"later")
+            await _send_to(two.address, one, two, b"later")
 
     async def test_what_is_there_survives_a_cancelled_wait(self) -> None:
         """A cancelled `receive()` does not lose datagrams that have already arrived."""
         async with self._open(2) as (one, two):
-            await self._send_until_received(one, two, b"first")  # Make sure that the path works.
+            await _send_to(two.address, one, two, b"first")  # Make sure that the path works.
             for _ in range(ATTEMPTS):
                 batch: list[Datagram] = []
                 one.send([(two.address, b"second")])
@@ -325,7 +323,9 @@ class TransportSuite(LoopSuite):
                     await anyio.wait_all_tasks_blocked()
                     await transport.aclose()
             assert ended, "receive() kept waiting after aclose()"
-            assert isinstance(ended[0], ENDED), f"expected ClosedResourceError, got {ended[0]!r}"
+            assert isinstance(ended[0], anyio.ClosedResourceError), (
+                f"expected ClosedResourceError, got {ended[0]!r}"
+            )
 
     async def test_a_closed_one_stays_closed(self) -> None:
         """After `aclose()`, `send()` does nothing and `receive()` raises.
@@ -336,7 +336,7 @@ class TransportSuite(LoopSuite):
             await one.aclose()
             await one.aclose()
             one.send([(two.address, b"too late")])
-            with pytest.raises(ENDED), anyio.fail_after(DEADLINE_S):
+            with pytest.raises(anyio.ClosedResourceError), anyio.fail_after(DEADLINE_S):
                 await one.receive()
 
     # --- probing ------------------------------------------------------------------------------
@@ -363,7 +363,7 @@ class TransportSuite(LoopSuite):
                 with anyio.fail_after(DEADLINE_S):
                     gone = await one.probe(target)
                 assert gone in (True, False), f"probe() of {target} returned {gone!r}"
-            await self._send_until_received(one, two, b"still there")
+            await _send_to(two.address, one, two, b"still there")
 
     # --- groups -------------------------------------------------------------------------------
 
@@ -381,22 +381,9 @@ class TransportSuite(LoopSuite):
             sender = transports[0]
             data = b"all, from %d" % sender.address[1]  # Unique among parallel test runs.
             for listener in received[1:]:
-                assert await self._send_to_group(sender, listener, data) == sender.address
-            with anyio.move_on_after(ATTEMPT_S):
-                while _find_sender(data, await received[0].receive()) is None:
-                    pass
-                raise AssertionError("the sender received its own group datagram")
-
-    async def _send_to_group(
-        self, sender: Transport, listener: GroupListener, data: bytes
-    ) -> Address:
-        for _ in range(ATTEMPTS):
-            sender.send([(GROUP, data)])
-            with anyio.move_on_after(ATTEMPT_S):
-                found = _find_sender(data, await listener.receive())
-                if found is not None:
-                    return found
-        raise AssertionError(f"no group datagram arrived after {ATTEMPTS} attempts")
+                assert await _send_to(GROUP, sender, listener, data) == sender.address
+            echo = await _source_of(data, received[0])
+            assert echo is None, "the sender received its own group datagram"
 
     # --- helpers ------------------------------------------------------------------------------
 
@@ -408,28 +395,23 @@ class TransportSuite(LoopSuite):
         async with AsyncExitStack() as stack:
             yield [await open_transport(self.factory, context, stack) for _ in range(count)]
 
-    async def _send_until_received(
-        self, source: Transport, target: Transport, data: bytes, to: Address | None = None
-    ) -> Address:
-        """Resend `data` until it arrives, and return the reported sender."""
-        for _ in range(ATTEMPTS):
-            source.send([(to or target.address, data)])
-            with anyio.move_on_after(ATTEMPT_S):
-                while True:
-                    found = _find_sender(data, await target.receive())
-                    if found is not None:
-                        return found
-        raise AssertionError(
-            f"{len(data)} bytes sent to {to or target.address} did not arrive in {ATTEMPTS} "
-            "attempts"
-        )
 
-
-def _find_sender(data: bytes, batch: Iterable[Datagram]) -> Address | None:
-    """Return the source address of the datagram that equals `data`, or None if there is no
-    match.
-    """
-    for received, source in batch:
-        if received == data:
+async def _send_to(
+    address: Address, sender: Transport, receiver: Transport | GroupListener, data: bytes
+) -> Address:
+    """Resend `data` until it arrives, and return the reported sender."""
+    for _ in range(ATTEMPTS):
+        sender.send([(address, data)])
+        if (source := await _source_of(data, receiver)) is not None:
             return source
+    raise AssertionError(f"{len(data)} bytes did not arrive at {address} in {ATTEMPTS} attempts")
+
+
+async def _source_of(data: bytes, receiver: Transport | GroupListener) -> Address | None:
+    """Wait briefly for `data`, and return its source address, or None if it does not arrive."""
+    with anyio.move_on_after(ATTEMPT_S):
+        while True:
+            for received, source in await receiver.receive():
+                if received == data:
+                    return source
     return None
