@@ -28,13 +28,6 @@ from distinv.model import ImportReport
 LOGGER = logging.getLogger("distinv.files")
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""
-_CHOICES = {
-    "changed_orders": ("update", "add", "skip"),
-    "archived_orders": ("new", "skip"),
-    "unmatched_returns": ("receive", "skip"),
-    "repeated_lines": ("once", "add"),
-    "after_undo": ("rest", "all"),
-}
 
 
 async def import_file(
@@ -91,9 +84,6 @@ def _check_arguments(backend: Backend, options: ReadingOptions, run: RunOptions)
             "a file; use a dry run to find the invalid lines, and correct them first"
         )
     check_options(options)
-    for name, choices in _CHOICES.items():
-        if (value := getattr(options, name)) not in (None, *choices):
-            raise InvalidRequest(f"{name} must be {' or '.join(choices)}, not {value!r:.60}")
     if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
         raise InvalidRequest(f"import_id must be a string of 1 to {IMPORT_ID_CHARS} characters")
     check_key(f"{import_id}:1")  # If this key is valid, so are the keys of the other batches.

@@ -278,7 +278,7 @@ class BatchImport(Import):
                     if not rest.rows or self.is_stopped:
                         return None
             else:
-                self._seq = max(self._seq, outcome.seq)
+                self.tally.seq = max(self.tally.seq, outcome.seq)
                 return self.tally.accept({row.line for row in rest.rows}, replayed=outcome.replayed)
             begun = await self._begin(rest)
 

@@ -78,7 +78,6 @@ class Import(ABC):
         """Changes that the undo of an earlier import has left, and that are not repeated."""
         # A rerun recognizes a reordered batch in the history, which needs a single cluster.
         self._may_reorder = kind.name == "adjust" and not backend.is_partitioned
-        self._seq = 0
 
     def close(self) -> None:
         self._spool.close()
@@ -227,7 +226,7 @@ class Import(ABC):
             self.tally.replayed,
             self.tally.count(self.tally.rejected),
             self.tally.errors,
-            self._seq,
+            self.tally.seq,
             dry_run,
             without_effect=self.tally.count(self.tally.ignored) + titles,
             notes=tuple(dict.fromkeys(self._notes())),

@@ -29,13 +29,14 @@ class Tally:
         """The first question of each kind and subject."""
         self.applied = 0
         self.replayed = 0
+        self.seq = 0
         self._errors: list[LineError] = []
 
     def reject(self, line: int, code: str, cause: str | Question) -> None:
         """Reject a line, unless it is already rejected. A question is recorded in either case."""
         text, question = (cause, None) if isinstance(cause, str) else (cause.text, cause)
-        if question is not None:
-            self.ask(question)
+        if question is not None and len(self.questions) < ERRORS_KEPT:
+            self.questions.setdefault((question.kind, question.subject), question)
         if line not in self.rejected:
             self.ignored.pop(line, None)
             self.rejected[line] = text if self.keeps_problems else ""
@@ -68,11 +69,6 @@ class Tally:
         """Return the error message of every rejected line, including merged lines."""
         rejected = self.rejected.items()
         return {at: text for line, text in rejected for at in (line, *self.merged.get(line, ()))}
-
-    def ask(self, question: Question) -> None:
-        """Add a question to the report."""
-        if len(self.questions) < ERRORS_KEPT:
-            self.questions.setdefault((question.kind, question.subject), question)
 
     def ignore(self, line: int, reason: str) -> None:
         """Ignore a line. `reason` is a phrase for the report, such as "without a quantity"."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import groupby, product
-from typing import Any, cast
+from typing import Any
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
@@ -233,7 +233,7 @@ class OrderBooking:
             used = {(at.sku, at.location) for at in rows if at.version}
             keys |= {name: spare[0] for name, key in keys.items() if key not in used}
             call = job.cancelling(keys)
-            job.note_seq((await self._outcome(call, await backend.begin(call, None))).seq)
+            await self._outcome(call, await backend.begin(call, None))
 
     async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
         """Wait for the sale of an order that the ledger did not have."""
@@ -245,16 +245,16 @@ class OrderBooking:
             self._reject(order, Plan(order.rows["sold"]), error)
         else:
             order.applied.update(() if outcome.replayed else order.lines)
-            self._job.settle(order, Plan(), outcome.seq)
+            self._job.settle(order, Plan())
 
     async def _book(self, order: Order) -> None:
         """Plan an order from its latest entries and send the next command, until none is needed."""
-        job, ledger, seq = self._job, self._ledger, 0
+        job, ledger = self._job, self._ledger
         for _ in range(2 * ATTEMPTS_MAX):
             await self._refresh(order)
             plan, key = self._planner.plan(order, {}), ledger.next_key(order.reference)
             if plan.is_settled:
-                return job.settle(order, plan, seq)
+                return job.settle(order, plan)
             if not job.accepts(order, plan):
                 return None
             try:
@@ -275,7 +275,6 @@ class OrderBooking:
                     error = type(error)(f"{text}: {error}")
                 return self._reject(order, plan, error)
             else:
-                seq = outcome.seq
                 order.applied.update([row.line for row in rows if not outcome.replayed])
         changing = InvalidRequest("this order keeps changing in the ledger; import it again")
         return self._reject(order, Plan(), changing)
@@ -297,18 +296,18 @@ class OrderBooking:
         ]
         return Plan(back=back, exhausted=plan.exhausted)
 
-    async def _outcome(self, call: Call[Accepted], begun: Any) -> Accepted:
+    async def _outcome(self, call: Call[Accepted], begun: Any, attempt: int = 1) -> Accepted:
         """Wait for a command, and send it again while its outcome is unknown."""
-        for _ in range(ATTEMPTS_MAX - 1):
-            with suppress(Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
-                return cast(Accepted, await self._backend.end(begun))
-            begun = await self._backend.begin(call, None)
         try:
-            return cast(Accepted, await self._backend.end(begun))
-        except OutcomeUnknown as error:
-            if isinstance(error.__cause__, VersionMismatch):  # No retry could settle this key.
-                raise error.__cause__ from None
+            outcome: Accepted = await self._backend.end(begun)
+        except (Unavailable, OutcomeUnknown) as error:
+            if attempt < ATTEMPTS_MAX:  # The idempotency key makes a retry safe.
+                return await self._outcome(call, await self._backend.begin(call, None), attempt + 1)
+            if isinstance(error, OutcomeUnknown) and isinstance(error.__cause__, VersionMismatch):
+                raise error.__cause__ from None  # No retry could settle this key.
             raise
+        self._job.tally.seq = max(self._job.tally.seq, outcome.seq)
+        return outcome
 
     def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
         job = self._job

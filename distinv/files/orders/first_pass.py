@@ -11,10 +11,11 @@ from distinv.files.booking.tally import Tally
 from distinv.files.orders.days import day_of, with_day
 from distinv.files.orders.statuses import OrderStatuses, Place
 from distinv.files.reading.cell_formats import is_blank, is_total
+from distinv.files.reading.corrections import INHERITED_CHARS
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.files.reading.spool import Spool
-from distinv.files.reading.table import INHERITED_CHARS, Row, Table
+from distinv.files.reading.table import Row, Table
 from distinv.files.words import scope_of
 from distinv.inventory.protocol.commands import Metadata, check_metadata
 

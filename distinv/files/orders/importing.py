@@ -313,12 +313,8 @@ class OrderImport(Import):
             elif plan.back:
                 self.preview.simulate(moved_back(plan))
 
-    def note_seq(self, seq: int) -> None:
-        self._seq = max(self._seq, seq)
-
-    def settle(self, order: Order, plan: Plan, seq: int = 0) -> None:
+    def settle(self, order: Order, plan: Plan) -> None:
         """Count the lines of an order that needs no further command."""
-        self.note_seq(seq)
         if plan.stays_back:
             self.first_pass.notes[_STAYS_BACK] = None
         for line in order.lines:

@@ -148,11 +148,8 @@ def _time(row: Row, column: str) -> datetime:
 
 
 def _scale(row: Row) -> int | None:
-    value = row.values.get("scale")
-    if value is None or type(value) is int:
-        return value
-    if isinstance(value, str) and _WHOLE.fullmatch(value):
-        return int(value)
+    if (value := row.values.get("scale")) is None or _WHOLE.fullmatch(str(value)):
+        return None if value is None else int(value)
     raise InvalidQuantity(f"scale must be a whole number, not {value!r:.60}")
 
 

@@ -34,17 +34,23 @@ from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question, StatusMeaning
 
-FORMATS = ("csv", "json", "jsonl", "xlsx")
+_CHOICES = {
+    "format": ("csv", "json", "jsonl", "xlsx"),
+    "changed_orders": ("update", "add", "skip"),
+    "archived_orders": ("new", "skip"),
+    "unmatched_returns": ("receive", "skip"),
+    "repeated_lines": ("once", "add"),
+    "after_undo": ("rest", "all"),
+}
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
 
 
 def check_options(options: ReadingOptions) -> None:
     """Raise InvalidRequest if an option has an invalid value."""
-    if options.format is not None and options.format not in FORMATS:
-        raise InvalidRequest(
-            f"format must be one of {', '.join(FORMATS)}, not {options.format!r:.60}"
-        )
+    for name, choices in _CHOICES.items():
+        if (value := getattr(options, name)) not in (None, *choices):
+            raise InvalidRequest(f"{name} must be {' or '.join(choices)}, not {value!r:.60}")
     check_separator(options.separator)
     if options.decimal not in (None, ".", ","):
         raise InvalidRequest(f"decimal must be '.' or ',', not {options.decimal!r:.60}")

@@ -15,7 +15,6 @@ from distinv.files.parsing.marked_cells import settle
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns, Wanted, ignore, labels_of, positions_of
-from distinv.files.reading.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
 from distinv.files.reading.variations import parent_lines
 from distinv.files.words import heading_of

@@ -30,7 +30,6 @@ from distinv.model import MAIN, Question
 _NUMBERED = ("shelf", "regal", "user", "device", "scanner", "symbology")
 """Headings in a file of scans whose numbers are names."""
 _QUANTITY = re.compile(r"([+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)?")
-_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 
 
 def open_table(
@@ -151,7 +150,6 @@ def _find_location(table: GuessedTable, sheet: str) -> None:
     for row in table.above:
         cells = [text for cell in row.cells if (text := str(cell).strip())]
         texts.append((f"line {row.line}", ": ".join(cells)[:500]))
-    table.has_title = len(texts) > 1 or not _DEFAULT_SHEET.fullmatch(sheet)
     for where, text in texts:
         words = _spaced(text)
         names = [name for name in table.locations if name != MAIN and _spaced(name) in words]

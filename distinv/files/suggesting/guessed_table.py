@@ -34,6 +34,7 @@ _SAMPLED_ROWS = 50
 """Number of rows from which the answers to a question about an empty column are drawn."""
 _CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
 """Matches the heading of a date that can differ between two exports of the same sale."""
+_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 _ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
 
 
@@ -43,8 +44,6 @@ class GuessedTable(Table):
 
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
-    has_title: bool = False
-    """Whether a line above the headings or the name of the sheet could name a location."""
     _evidence: Evidence = field(init=False)
     _status: tuple[str, list[str]] | None = None
     """The heading and the words of a delivery's status column, if every line is booked."""
@@ -236,7 +235,8 @@ class GuessedTable(Table):
             label = "" if self.is_listed else self.heading_for(amount)
             way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
             raise asking(Question("location", name, text, (way,) if label else ()))
-        if self.has_title or any(topic_of(each) != "money" for each in self.unused):
+        has_title = self.above or not _DEFAULT_SHEET.fullmatch(self.layout.sheet or "")
+        if has_title or any(topic_of(each) != "money" for each in self.unused):
             note = f"no location was read from the file, so every line is booked at {MAIN!r}"
             self.notes.append(note)
 
@@ -277,14 +277,11 @@ class GuessedTable(Table):
         """
         found: set[tuple[str, str]] = set()
         ids: dict[str, list[int]] = {}
-        for row in self.source(self.heading_line, len(self.headings)):
-            columns, cells = self.columns, row.cells
-            if self.is_json:
-                columns, cells = self._reader_of(tuple(cells)).columns, [*cells.values()]
+        for _, reader, cells, _ in self._lines():
+            columns = reader.columns
             names = columns.cells.get("name", ()) if self.wanted.amount else ()
             for at in (*columns.unused, *columns.cells.get("barcode", ()), *names):
-                cell = cells[at] if at < len(cells) else ""
-                code = clean(str(cell)) if type(cell) in (str, int) else ""
+                code = clean(str(cells[at])) if type(cells[at]) in (str, int) else ""
                 if len(code) > 3 or not code.isdecimal():
                     if code in skus:
                         found.add((columns.label(at), code))
