@@ -46,7 +46,9 @@ class SkipRule:
     action: Literal["skip", "zero", "next", "reject"] = "skip"
     """Instead of skipping a row, count it as 0, read its next quantity column, or reject it."""
     fill_down: tuple[str, ...] = ()
-    """In these columns, the rule reads an empty cell as the last filled cell above it."""
+    """In these columns, the rule reads an empty cell as the last filled cell above it. Such a
+    row is rejected if the file was evidently sorted: a product that the rule spares has no rows.
+    """
     parent_by: tuple[str, str] | None = None
     """The columns of a listing's id and options. The row must be the parent of other rows with a
     SKU, as `Size=S;M` is of `Size=S`.

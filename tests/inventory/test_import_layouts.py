@@ -360,3 +360,53 @@ def test_json_receipt_of_another_day(shop: Shop, is_outer: bool, has_layout: boo
     assert shop.run(receipt(1, 2), "orders", layout=layout).replayed == 1
     report = shop.run(receipt(2, 2), "orders", layout=layout)
     assert [each.kind for each in report.questions] == ["changed_order"]
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize("order", ["0213", "2013", "3210", "1032"])
+def test_sorted_variants_are_rejected(shop: Shop, order: str, has_layout: bool) -> None:
+    headings = BIGCOMMERCE.partition("\n")[0]
+    rows = "Product,P,variant,3", "Variant,P-1,,3", "Product,Q,none,0", "Variant,Q-1,,0"
+    layout = saved(shop.run(headings, "set")) if has_layout else None
+    report = shop.run("\n".join([headings, *[rows[int(at)] for at in order]]), "set", layout=layout)
+    assert (report.applied, len(report.errors)) == (0, 2)
+    assert "original order" in report.errors[0].message
+    assert shop.run("\n".join([headings, rows[1], rows[0]]), "set", layout=layout).applied == 1
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize("first", ["Direction", "Status"])
+@pytest.mark.parametrize("second", ["Delivery status", "QC status", "Status"])
+def test_second_status_column_counts(shop: Shop, first: str, second: str, has_layout: bool) -> None:
+    text = f"SKU,Qty,{first},{second}\nCUP,1,Received,OK\n"
+    layout = saved(shop.run(text))
+    options: dict[str, Any] = {"layout": layout} if has_layout else {}
+    text += "CUP,10,Received,Cancelled\nCUP,20,Cancelled,OK\n"
+    for _ in range(3):
+        try:
+            shop.run(text, **options)
+        except AnswerNeeded as error:
+            for each in error.questions:
+                options = each.answers[2 if "Cancelled" in each.subject else 0].added_to(options)
+    assert shop.cups == 102
+
+
+def test_one_unknown_status_is_noted_or_asked_about(shop: Shop) -> None:
+    text = "SKU,Qty,Status\nCUP,1,Embargo\n"
+    assert any("Embargo" in note for note in shop.run(text).notes)
+    with pytest.raises(AnswerNeeded, match="Embargo"):
+        shop.run(text + "CUP,2,\n")
+
+
+def test_layout_of_signed_movements_asks_about_a_positive_sale(shop: Shop) -> None:
+    text = "SKU,Qty,Type\nCUP,5,Purchase\nCUP,{},Sale\n".format
+    layout = saved(shop.run(text(-1), "adjust"))
+    layout = saved(shop.run(text(-2), "adjust", layout=layout))
+    with pytest.raises(AnswerNeeded, match="Sale"):
+        shop.run(text(2), "adjust", layout=layout)
+    assert shop.cups == 107
+
+
+@pytest.mark.parametrize("text", ["sku,on_hand,lot\nCUP,3,#N/A", '"sku",on_hand,lot\nCUP,3,a\n,3,'])
+def test_column_of_lots_rejects_no_line(shop: Shop, text: str) -> None:
+    assert (shop.run(text, "set").errors, shop.cups) == ((), 3)

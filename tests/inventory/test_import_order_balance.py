@@ -134,7 +134,9 @@ def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
     ("heading", "number", "status", "is_same"),
     [
         ("Order", 1, "shipped", True),
-        ("Order", 1041, "paid", True),
+        ("Order", 1041, "paid", False),
+        ("Receipt", 1, "completed", False),
+        ("Order", 1, "", True),
         ("Order", 1, "paid", False),
         ("Receipt", 1041, "paid", False),
     ],
@@ -162,6 +164,8 @@ def test_order_may_change_its_date(
 )
 def test_order_after_an_archive_can_be_taken_back(shop: Shop, rows: str, sold: int) -> None:
     archive(shop)
+    shop.receive({"C": 1})
+    shop.now.now_us += 91 * 86_400 * 10**6
     shop.ship({"A": 3}, reference="1")
     shop.release(shop.reserve({"B": 1}, reference="2"))
     for _ in range(2):
@@ -221,3 +225,50 @@ def test_day_of_a_receipt_is_found_under_any_heading(shop: Shop, heading: str, a
     layout = shop.load(headings, "1,1.3.2026,A,1").layout
     for given in (None, layout):
         assert len(shop.load(headings, "1,2.3.2026,A,1", layout=given).questions) == asked
+
+
+@pytest.mark.parametrize("rows", ["1,A,0,cancelled", "1,A,1,paid", "1,A,2,paid 1,B,4,cancelled"])
+def test_parcel_that_may_be_archived_is_asked_about(shop: Shop, rows: str) -> None:
+    shop.ship({"A": 5, "B": 4}, reference="1")
+    archive(shop)
+    shop.ship({"A": 2}, reference="1")
+    (question,) = shop.load(STATUS, rows, changed_orders="update").questions
+    assert (question.kind, shop.sold()[:2]) == ("archived_order", [7, 4])
+    for each in question.answers:
+        counts(shop.load(STATUS, rows, changed_orders="update", **each.options))
+
+
+@pytest.mark.parametrize(
+    ("headings", "rows"),
+    [
+        ("Order,Order date", "1041,2026-03-0{day},A,1,{status}"),
+        ("Order,Purchase date", "1,2026-03-0{day},A,1,{status}"),
+        ("Receipt,Business date", "1,2026030{day},A,1,"),
+        ("Receipt,Business date", "1,{day}_Mar_2026,A,1,"),
+        ("Receipt,Rung", "1,2026-03-0{day},A,1, 1,,B,1, 1,,C,1,"),
+        ("Receipt,Date", "1,2026-03-0{day},,, ,,A,1,"),
+        ("Receipt,Date", "1,2026-03-0{day},A,-1,"),
+    ],
+)
+def test_reused_number_is_asked_about(shop: Shop, headings: str, rows: str) -> None:
+    headings += ",SKU,Qty,Status"
+    first, second = rows.format(day=1, status="paid"), rows.format(day=2, status="cancelled")
+    layout = shop.load(headings, first, unmatched_returns="receive").layout
+    for given in (None, layout):
+        assert counts(shop.load(headings, first, layout=given))[0] == 0
+        (question,) = shop.load(headings, second, layout=given).questions
+        assert "another date" in question.text
+    counts(shop.load(headings, second, **question.answers[-1].options))
+
+
+@pytest.mark.parametrize(("date", "back"), [("1_Mar_2026", 0), ("#N/A", 0), ("2026-03-09", 1)])
+def test_date_does_not_stop_a_later_export(shop: Shop, date: str, back: int) -> None:
+    headings = f"{PLAIN},Date,returned_quantity"
+    shop.load(headings, "1,A,2,2026-03-01,0")
+    counts(shop.load(headings, f"1,A,2,{date},{back}"))
+    assert shop.sold()[0] == 2 - back
+
+
+def test_statuses_under_the_same_heading_both_count(shop: Shop) -> None:
+    counts(shop.load(f"{PLAIN},Status,Status", "1,A,2,cancelled,paid 2,B,1,shipped,paid"))
+    assert shop.sold() == [0, 1, 0]

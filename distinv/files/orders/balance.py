@@ -70,8 +70,8 @@ class Part:
 class Balance:
     """The units of one order that are sold, open and back, excluding what was undone."""
 
-    history: Literal["whole", "unsure", "cut"] = "whole"
-    """Whether the archive has no part of the order, may have one, or evidently has one."""
+    history: Literal["whole", "unsure", "near", "cut"] = "whole"
+    """Whether the archive has no part of the order, may have one, is close to it, or has one."""
     sales: dict[int, Counter[Key]] = Factory(dict)
     """The units of each sale, by seq."""
     open: Counter[str] = Factory(Counter)

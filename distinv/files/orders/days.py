@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 
 _TIME = re.compile(r"[ T,]*\d\d?:\d\d.*|[();]")
+FIXED_DATE = re.compile(
+    r"(order(ed)?|sales?|sold|purchased?|placed|receipt|bestell|auftrags|date|datum|of|on|at){2,}"
+)
+"""Matches the normalized heading of a date that stays the same when a sale changes its status."""
 _NOTED = re.compile(r"\(dated ([^()]+)\)")
 
 
@@ -25,12 +30,12 @@ def day_in(note: str) -> str:
     return found[1] if (found := _NOTED.search(note)) else ""
 
 
-def may_be_same_order(*noted: str) -> bool:
-    """Compare days, of which one may be missing or have been reformatted by a spreadsheet."""
+def may_be_same_order(*noted: str, is_fixed: bool) -> bool:
+    """Compare two days, of which one may be missing or have been reformatted by a spreadsheet."""
     days, _, statuses = zip(*[each.partition("; ") for each in noted], strict=True)
-    if len(set(statuses) - {""}) > 1:  # The date may be that of the order's latest status.
+    if len(set(statuses)) > 1 and not is_fixed:  # The date may be that of the latest status.
         return True
-    parts = [re.findall(r"0*(\w+)", day) for day in days]
-    if len({re.sub(r"\w+", "", day) for day in days}) == 1 and all(days):
-        return len({tuple([re.sub(r"^20(?=..$)", "", at) for at in each]) for each in parts}) == 1
-    return not all(days) or len({tuple(sorted([at[-2:] for at in each])) for each in parts}) == 1
+    if len({re.sub(r"[^\W\d]+", "a", re.sub(r"\d+", "0", day)) for day in days}) == 1:
+        return len({re.sub(r"\b(20(?=\d\d\b))?0*", "", day) for day in days}) == 1
+    one, other = [Counter([int(at[-2:]) for at in re.findall(r"\d+", day)]) for day in days]
+    return one <= other or other <= one

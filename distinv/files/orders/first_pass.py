@@ -16,13 +16,10 @@ from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Row, Table
-from distinv.files.words import scope_of
 from distinv.inventory.protocol.commands import Metadata, check_metadata
 
 _TOTALS = ("returned_quantity", "cancelled_quantity")
 _MINUS = re.compile(r"(?<![eE])[-−(]")
-_LONG_NUMBER = re.compile(r"[1-9]\d{3}")
-"""Matches an order number that is too high for a count that restarts every day."""
 
 
 class OrderPass(FirstPass):
@@ -44,8 +41,7 @@ class OrderPass(FirstPass):
         """For each order, the lines without units. One without a SKU stands for the whole order."""
         self._skips_no_code |= not table.is_json and not table.is_plain
         self._prefix = table.options.reference_prefix or ""
-        self._has_order_numbers = scope_of(table.heading_for("reference")) == "order"
-        self._reference = ""
+        self._reference = self._day = ""
         self._error: InvalidRequest | None = None
 
     def _take(self, row: Row) -> None:
@@ -54,6 +50,7 @@ class OrderPass(FirstPass):
             self.tally.ignore(row.line, "with a total")
             return
         place: Place = "line" if "sku" in values or "quantity" in values else "header"
+        previous = self._reference
         if "reference" in values:
             if self._prefix and values["reference"] != "":
                 values["reference"] = f"{self._prefix}{values['reference']}"
@@ -62,6 +59,8 @@ class OrderPass(FirstPass):
             values["reference"], place = self._reference, "continuation"
             self.notes["lines without an order reference were added to the preceding order"] = None
         reference, self._error = self._reference, None
+        if "date" in values or reference != previous:  # Only an order's first line may be dated.
+            self._day = day_of(values.get("date"), values.get("status"))
         self.has_locations |= "location" in values
         rows = self._parts_of(row)
         is_negative = bool(rows) and (rows[0].quantity < 0 or bool(_MINUS.search(rows[0].written)))
@@ -78,10 +77,8 @@ class OrderPass(FirstPass):
             elif "status" in values or "cancelled" in values:
                 self.status_lines.setdefault(reference, []).append(row.line)
             return
-        is_unique = self._has_order_numbers and _LONG_NUMBER.search(reference, len(self._prefix))
-        day = "" if is_unique else day_of(values.get("date"), values.get("status"))
         for each in rows:
-            if day:
+            if day := self._day:
                 each = replace(each, about=replace(each.about, note=with_day(each.about.note, day)))
             part = self.references.setdefault(reference, len(self.references))
             self._add(replace(each, status=status) if status else each, part)

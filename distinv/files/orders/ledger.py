@@ -45,6 +45,8 @@ _NUMBER = re.compile(r"(#?)([0-9]+)((?:\.0)?)")
 """Matches a reference in the forms between which spreadsheets and other programs convert."""
 _RECENT_ENTRIES = 200
 _FORMS_MAX = 3
+_PARCELS_US = 90 * 86_400 * 10**6
+"""The longest time that is expected between two parcels of an order without a reservation."""
 _OPEN = ("waiting", "held", "committed")
 _SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 
@@ -281,7 +283,8 @@ class OrderLedger:
                 or any(0 < each.target <= self._archived_to and +each.deltas for each in found)
                 or (is_continued and reference not in self.reservations)
             )
-            balance.history = "cut" if is_cut else "unsure"
+            is_near = sales and not shipped and self.may_be_archived(sales[0].time_us - _PARCELS_US)
+            balance.history = "cut" if is_cut else "near" if is_near else "unsure"
         return balance
 
     def _follow(self, first: Movement, name: str, rest: dict[Movement, Counter[Key]]) -> list[Part]:

@@ -17,12 +17,13 @@ from msgspec.structs import replace
 
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance, Movement, by_sku
-from distinv.files.orders.days import day_in, may_be_same_order, with_day
+from distinv.files.orders.days import FIXED_DATE, day_in, may_be_same_order, with_day
 from distinv.files.orders.ledger import AMENDED, OrderLedger
 from distinv.files.orders.statuses import Role, Status, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
+from distinv.files.words import heading_of, scope_of
 from distinv.model import MAIN, Question
 
 ORDERED: tuple[Role, ...] = ("sold", "cancelled", "returned", "skip")
@@ -200,7 +201,11 @@ class Planner:
         if booked.history == "cut" or not is_old:
             return booked.history == "cut"
         if seen or booked.back:
-            return not listed <= seen
+            ordered = by_sku(units_of(order.of(*ORDERED)))
+            is_reduced = options.changed_orders == "update" and seen - ordered - booked.back
+            is_taken_back = "cancelled" in order.roles or "returned" in order.roles
+            needs_all = is_reduced or (is_taken_back and (order.emptied or ordered - seen))
+            return not listed <= seen or bool(needs_all and booked.history == "near" and not is_new)
         if ledger.is_cancelled(name):
             return False
         if order.is_cancelled:  # Goods can be returned long after their sale.
@@ -304,9 +309,7 @@ class Planner:
 
     def _difference(self, order: Order, booked: Balance, sold: Counter[Key], differs: bool) -> str:
         """Describe how the booked order differs from the file, or return "" if it does not."""
-        known = {each.day for each in booked.sold_by if each.day or not each.is_amendment}
-        days = product({day_in(row.about.note) for row in order.of("sold")}, known)
-        if {may_be_same_order(*pair) for pair in days} == {False}:
+        if self._is_other_day(order, booked):
             return _OTHER_DAY
         if booked.open and differs:
             return "already has an open reservation, which will sell it when it is fulfilled"
@@ -331,6 +334,19 @@ class Planner:
             if ordered and self._sold(self.ledger.balance(name), ordered, ordered) == ordered:
                 return f"may be order {name!r}, which was already booked with the same lines"
         return ""
+
+    def _is_other_day(self, order: Order, booked: Balance) -> bool:
+        heading = heading_of(self.table.heading_for("date"))
+        is_fixed = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(heading))
+        rows, earlier = order.of(*ORDERED) if is_fixed else order.of("sold"), booked.sold_by
+        is_fixed |= "receipt" in heading_of(self.table.heading_for("reference"))
+        if order.rows.keys() == {"return"}:
+            rows, earlier = order.of("return"), booked.returned_by
+        elif order.returned_in_total and not is_fixed:  # The date may be that of the latest return.
+            return False
+        known = {each.day for each in earlier if each.day or not each.is_amendment}
+        days = product({day_in(row.about.note) for row in rows} - {""}, known)
+        return {may_be_same_order(*pair, is_fixed=is_fixed) for pair in days} == {False}
 
     def _plan_returns(
         self, plan: Plan, order: Order, states: dict[str, Balance], sold: Counter[Key]
@@ -394,11 +410,14 @@ class Planner:
 
     def _changed_question(self, order: Order, difference: str, *, may_add: bool) -> Question:
         answers = [_LEAVE, answer("change such orders to match this file", changed_orders="update")]
-        # Next to a status, a date may be that of the latest change to the same order.
-        has_status = "status" in self.table.layout.columns.values()
+        # The date of an order, or one next to a status, may be that of the latest change.
+        heading = self.table.heading_for
+        may_move = heading("status") or scope_of(heading("reference")) == "order"
         label = "treat all orders in this file as new ones whose numbers have restarted"
         restart = answer(label, reference_prefix=f"{self.table.digest[:8]}/")
-        answers.insert(0 if difference == _OTHER_DAY and not has_status else 2, restart)
+        answers.insert(0 if difference == _OTHER_DAY and not may_move else 2, restart)
+        if difference == _OTHER_DAY and self.table.layout.heading_row:
+            answers.append(answer("do not compare the dates", columns={heading("date"): ""}))
         if may_add:
             answers.append(answer("add the lines, and keep the earlier ones", changed_orders="add"))
         text = f"order {order.reference!r} {difference}"

@@ -21,7 +21,7 @@ if TYPE_CHECKING:  # Only suggested columns have a system.
 SEVERAL = ("status", "cancelled", "barcode")
 """Columns that a file may have several of. All of them are read."""
 _MODIFIERS = {
-    "changes": ("direction", "pack_size", "subtract"),
+    "changes": ("direction", "status", "pack_size", "subtract"),
     "stock": ("tracked", "untracked", "pack_size", "lot"),
     "orders": ("pack_size",),
 }
@@ -76,6 +76,8 @@ class Columns:
         if column not in self.wanted.all or ("@" in role and column != self.wanted.amount):
             names = ", ".join([*self.wanted.all, IGNORE])
             raise InvalidRequest(f"cannot map a column to {role!r:.60}; choose one of: {names}")
+        if column == "direction" and column in self.cells:  # Every such column must be read.
+            column = "status"
         found, name = (self.by_location, location) if location else (self.cells, column)
         found[name] = (*found.get(name, ()), *positions)
 

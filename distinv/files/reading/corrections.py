@@ -20,6 +20,8 @@ INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
 MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
 EMPTY = "(empty)"
 """The word with which the option `statuses` refers to an empty cell."""
+_SIGNED = " (negative)"
+"""The suffix that limits a direction to negative lines. A positive one may be a reversal."""
 _DIRECTIONS_MAX = 1_000
 _WORDS_MAX = 50
 """Maximum number of unknown words to ask about."""
@@ -53,7 +55,7 @@ class Corrections:
         self._given = {word.strip().casefold(): each for word, each in (statuses or {}).items()}
         self._unknown: dict[tuple[str, str], None] = {}
         """The unknown words, each with the name of its column."""
-        self._filled: set[str] = set()
+        self._filled = {"status"}
         """Names of the columns that have a word in some row."""
         self._has_signs = False
         self._has_negated = False
@@ -108,8 +110,8 @@ class Corrections:
             if size < 1:
                 raise InvalidRequest(f"the pack size must be at least 1, not {size}")
             quantity = values[self._amount] = _whole(quantity, "the number of packs") * size
-        if "direction" in found and "sku" in values and whole_of(quantity) != 0:
-            return self._direct(values, found["direction"])
+        if self._subject == "changes" and "sku" in values and whole_of(quantity) != 0:
+            return self._direct(values, found.get("direction"))
         return ""
 
     def fill_in(self, values: dict[str, Any]) -> bool:
@@ -127,15 +129,24 @@ class Corrections:
         """Give the quantity the sign of its direction. A negative quantity stays negative."""
         if word == "" and is_total(str(values["sku"])):
             return "with a total"
-        self._filled.update(["direction"] if str(word).strip() else [])
-        direction = self._meaning("direction", word, self._guess(str(word)))
-        if len(self.directions) < _DIRECTIONS_MAX:
-            self.directions[_word(word)] = direction or ""
-        if is_negative(values[self._amount]):
-            self._has_signs = True
-        elif direction == "out":
+        is_signed = is_negative(values[self._amount])
+        ways = [self._status(*each) for each in values.pop("status", {}).items()]
+        if word is not None:
+            self._filled.update(["direction"] if str(word).strip() else [])
+            known = self._given.get(f"{_word(word).casefold()}{_SIGNED}") if is_signed else None
+            ways.append(self._meaning("direction", word, known or self._guess(str(word))))
+            if not known and len(self.directions) < _DIRECTIONS_MAX:
+                self.directions[_word(word)] = ways[-1] or ""
+        self._has_signs |= is_signed
+        if "out" in ways and not is_signed:
             values[self._amount], self._has_negated = _negated(values[self._amount]), True
-        return "whose direction is skipped" if direction == "skip" else ""
+        return "whose direction is skipped" if "skip" in ways else ""
+
+    def _status(self, label: str, cell: object) -> str | None:
+        """Return the meaning of a status. The answer for a flag holds only in its column."""
+        known = self._given.get(_word(cell).casefold()) if flag_of(cell) is None else None
+        known = "in" if is_blank(cell) else known if known in ("in", "skip") else None
+        return self._meaning("status", f"{label}: {_word(cell)}", known)
 
     def _is_tracked(self, name: str, cells: list[Any], amount: Any, layout: Layout) -> bool:
         filled = [cell for cell in cells if not is_blank(cell)]
@@ -161,7 +172,8 @@ class Corrections:
         if self._has_signs and "direction" in self._filled and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
-            self.directions = {word: each or "in" for word, each in self.directions.items()}
+            found = self.directions.items()
+            self.directions = {at + _SIGNED * (way == "out"): way or "in" for at, way in found}
             if self._has_negated:
                 label = heading_for("direction")
                 text = (
@@ -173,13 +185,13 @@ class Corrections:
         for column, word in sorted(self._unknown):
             if column not in self._filled:
                 continue
-            if column == "direction":
+            if self._subject == "changes":
                 doubt = "adds to the stock or takes from it"
                 ways = {"in": "add these lines", "out": "subtract them", "skip": "skip them"}
             else:
                 doubt = "means that the item's stock is tracked"
                 ways = {"in": "import these lines", "skip": "skip them"}
-            heading = heading_for(column)
+            heading = word.partition(": ")[0] if column == "status" else heading_for(column)
             text = f"cannot tell whether {word!r:.60} in column {heading!r:.60} {doubt}"
             answers = [answer(label, statuses={word: each}) for each, label in ways.items()]
             questions.append(Question("status", word, text, (*answers, ignore(heading))))

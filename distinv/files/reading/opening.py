@@ -120,7 +120,7 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
     if isinstance(given, Sequence):
         given = dict(zip(labels_of([""] * len(given)), given, strict=True))
         layout, roles = evolve(layout, heading_row=0), {}
-    labels, taken = [*roles], {*given.values()} - {*SEVERAL, "variant", "lot"}
+    labels, taken = [*roles], {*given.values()} - {*SEVERAL, "variant", "lot", "direction"}
     roles = {label: IGNORE if role in taken else role for label, role in roles.items()}
     found = positions_of(given, labels)
     roles |= {labels[found[at]] if at in found else at: role for at, role in given.items()}
@@ -264,7 +264,8 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
         # cells, so the values in such a file must not be taken literally.
         if row.quoted and encoding in ("utf-8", "") and not table.has_scans:
             table.is_export = is_exported(table.headings, is_workbook=not encoding)
-            table.is_literal = table.is_export or set(table.headings) <= set(table.wanted.all)
+            hints = {"date"} if table.kind == "orders" else {"lot", "status"}
+            table.is_literal = table.is_export or {*table.headings} <= {*table.wanted.all} - hints
         # Import ids must never change, or a file would be booked again.
         if name not in SEPARATORS and not table.has_scans:
             table.digest = hashlib.sha256(f"{content.digest} {name}".encode()).hexdigest()[:16]

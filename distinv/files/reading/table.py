@@ -16,7 +16,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns, Wanted, ignore, labels_of, positions_of
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
-from distinv.files.reading.variations import parent_lines
+from distinv.files.reading.skip_rules import SkipRules, TestedLine
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning, SkipRule
 from distinv.model import Question
@@ -78,10 +78,10 @@ class RowReader:
         self.columns, self.headings, self.layout = columns, columns.headings, layout
         labels = self.headings if layout.heading_row else [""] * len(self.headings)
         found = positions_of(layout.columns, labels)
-        self.rules = [(at, _tests(at.when, True) + _tests(at.unless, False)) for at in layout.skip]
-        self._tested = {label: found.get(label) for rule in layout.skip for label in rule.headings}
+        self._tested = {at: found[at] for rule in layout.skip for at in rule.headings if at in found}
         found.pop("problem", None)  # A file of rejected lines has this column.
         self._ignored = [found[key] for key in sorted(found) if layout.columns[key] == IGNORE]
+        self._labels = labels_of(self.headings)
         self._one: list[tuple[str, int]] = []
         self._more: list[tuple[str, tuple[int, ...]]] = []
         for name, positions in columns.cells.items():
@@ -92,6 +92,7 @@ class RowReader:
         self.missing = columns.missing
         """For JSON, the required columns that these keys lack."""
         self.has_modifiers = any(name in columns.cells for name in MODIFIERS)
+        self.has_modifiers |= columns.wanted.subject == "changes" and "status" in columns.cells
         self.nameless = [at for at, heading in enumerate(self.headings) if not heading.strip()]
         self.is_plain = not layout.grouped and all(
             self.headings[at].strip().lower() == name or not layout.heading_row
@@ -105,7 +106,7 @@ class RowReader:
             if name in _LISTS:
                 values[name] = [cells[at] for at in positions]
             elif name in ("status", "cancelled", "barcode"):
-                filled = {self.headings[at]: cells[at] for at in positions if cells[at] != ""}
+                filled = {self._labels[at]: cells[at] for at in positions if cells[at] != ""}
                 if filled:
                     values[name] = tuple(filled.values()) if name == "barcode" else filled
             elif name == "lot":
@@ -118,7 +119,7 @@ class RowReader:
 
     def tested(self, cells: Sequence[Any]) -> dict[str, str]:
         """Return the cells that the skip rules test, by their labels."""
-        return {label: "" if at is None else str(cells[at]) for label, at in self._tested.items()}
+        return {label: str(cells[at]).strip() for label, at in self._tested.items()}
 
     def apply(self, rule: SkipRule, cells: Sequence[Any], values: dict[str, Any]) -> str:
         """Apply a matching rule. Return why the row is skipped, or raise InvalidRequest."""
@@ -162,19 +163,6 @@ class RowReader:
         if any(map(is_total, texts)):  # Other columns may be totaled too.
             texts = [text for text in texts if number_of(text) is None]
         return all(map(is_total, texts))
-
-
-def _tests(words: Mapping[str, Sequence[str]], is_wanted: bool) -> list[tuple[str, set[str], bool]]:
-    return [(label, {_words_in(word)[0] for word in words[label]}, is_wanted) for label in words]
-
-
-def _words_in(cell: object) -> list[str]:
-    """Return a cell in normalized form, followed by its parts if it is a list of words."""
-    if is_blank(text := str(cell)):
-        return [text.strip().casefold(), ""]
-    if (number := number_of(text)) is not None:
-        return [str(number)]
-    return [heading_of(text) or text.strip(), *filter(None, map(heading_of, text.split(",", 9)))]
 
 
 def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
@@ -251,7 +239,6 @@ class Table:
     _new_keys: dict[str, None] = field(factory=dict)
     _outer: dict[str, str] = field(factory=dict)
     """The role of each key around a JSON list. It is empty for a key that must be asked about."""
-    _parents: dict[tuple[str, str], set[int]] = field(factory=dict)
     _has_locations: bool | None = None
 
     def __attrs_post_init__(self) -> None:
@@ -329,7 +316,7 @@ class Table:
         amount, location, is_json = self.wanted.amount, self.location, self.is_json
         corrections = Corrections(self.wanted, self.options.statuses, self._direction_of)
         row = None
-        filled: dict[str, str] = {}
+        rules = SkipRules(self._tested_lines)
         for row, reader, cells, problem in self._lines():
             columns, layout, values = reader.columns, reader.layout, reader.values(cells)
             invalid = self._tidy(values, reader, cells)
@@ -337,7 +324,7 @@ class Table:
             try:
                 if layout.grouped or layout.sku_format != "cell":
                     corrections.complete(values, layout)
-                rule = self._rule_for(row.line, reader, cells, filled) if reader.rules else None
+                rule = layout.skip and rules.find(layout.skip, row.line, reader.tested(cells))
                 skip = reader.apply(rule, cells, values) if rule else ""
             except InvalidRequest as error:
                 skip, problem = "", problem or str(error)
@@ -363,28 +350,10 @@ class Table:
         self.words |= {word: each for word, each in corrections.directions.items() if each}
         self._finish(questions)
 
-    def _rule_for(
-        self, line: int, reader: RowReader, cells: Sequence[Any], filled: dict[str, str]
-    ) -> SkipRule | None:
-        """Return the first rule that matches, and keep each column's last text in `filled`."""
-        own = reader.tested(cells)
-        filled |= {label: text for label, text in own.items() if text.strip()}
-        for rule, tests in reader.rules:
-            texts = own | {label: filled.get(label, "") for label in rule.fill_down}
-            fits = all(words.isdisjoint(_words_in(texts[at])) != want for at, words, want in tests)
-            if fits and (not rule.parent_by or line in self._parents_by(*rule.parent_by)):
-                return rule
-        return None
-
-    def _parents_by(self, listing: str, options: str) -> set[int]:
-        if (listing, options) not in self._parents:
-            lines = (
-                (row.line, texts[listing].strip(), texts[options])
-                for row, reader, cells, _ in self._lines()
-                if "sku" in reader.values(cells) and options in (texts := reader.tested(cells))
-            )
-            self._parents[listing, options] = {*parent_lines(lines)}
-        return self._parents[listing, options]
+    def _tested_lines(self) -> Iterator[TestedLine]:
+        for row, reader, cells, _ in self._lines():
+            if reader.layout.skip:
+                yield row.line, str(reader.values(cells).get("sku", "")), reader.tested(cells)
 
     def meaning_of(self, key: str) -> Meaning | None:
         """Return the meaning of an order status, or None if it is unknown."""
@@ -427,6 +396,7 @@ class Table:
         """Yield each raw row with its reader, a cell for each heading, and its problem."""
         reader, amount = RowReader(self.columns, self.layout), self.wanted.amount
         used = {at: name for name, each in self.columns.cells.items() for at in each}
+        used = {at: name for at, name in used.items() if name not in ("date", "lot")}
         used |= {at: amount for each in self.columns.by_location.values() for at in each}
         stray, is_json = "", self.is_json
         for row in self.source(self.heading_line, len(self.headings)):

@@ -61,6 +61,8 @@ def system_of(headings: Sequence[object]) -> System | None:
 def _add_known(columns: Columns) -> None:
     wanted, headings, cells = columns.wanted, columns.headings, columns.cells
     settled = {"variant", "lot", *cells} - {*SEVERAL}
+    if wanted.subject == "changes":  # `evidence` asks about a status that matters.
+        settled.add("status")
     if columns.by_location:
         settled |= {wanted.amount, "location"}
     questions = []

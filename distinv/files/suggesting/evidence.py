@@ -32,6 +32,7 @@ CHUNK_ROWS = 1_000
 VALUES_MAX = 40
 """Number of different values above which a column holds free text or numbers."""
 
+_DOUBT = "may say which lines add to the stock"
 _UNDONE = ("cancelled", "returned", "refunded")
 _NOT_SOLD = (*_UNDONE, "skip", "return", "refund")
 _PACKS = {*map(heading_of, PACKS)} - {"pair", "pairs", "paar", "set"}  # These are stocked as one.
@@ -39,6 +40,7 @@ _NEGATION = re.compile(r"\b(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|ni
 _PAYMENT = re.compile(r"pay|zahl|paie|pag[oa]|betaal", re.I)
 _OUTSTANDING = re.compile(r"backorder|onorder|transit|ordered|bestel|expected|erwartet|await")
 _ARRIVED = re.compile(r"receiv|deliver|ship|liefer|livr|accept|arriv", re.I)
+_OTHER_STATUS = re.compile(rf"{_PAYMENT.pattern}|invoic|rechn|stock|produ|sync|dat[eu]", re.I)
 _FOREIGN_CODE = re.compile(r"parent|supplier|vendor|manufact|old|alt|related|component|fnsku")
 
 
@@ -151,8 +153,8 @@ class Evidence:
         """Return the words of an ignored column that holds the status of each line, or None."""
         column = self._columns.get(label) or _Column(label, topic_of(label), self._table.columns)
         is_short = len(column.signs) <= VALUES_MAX
-        is_own = matches("status", label) or _ARRIVED.search(label)
-        return [*column.signs, ""] if is_own and _is_status(column) and is_short else None
+        is_own = _is_status(column) and not _OTHER_STATUS.search(label)
+        return [*filter(None, map(str.strip, column.signs))] if is_own and is_short else None
 
     def _is_other_location(self, column: _Column) -> bool:
         """Return whether a heading stands for the stock at one of several locations."""
@@ -291,6 +293,13 @@ class Evidence:
             for word, signs in column.signs.items()
             if is_paired or word[3:] or (word.isalpha() and (is_unsigned or topic == "kind"))
         )
+        if used := column.beside("direction"):
+            is_evident &= topic not in ("other", "money") and topic_of(used) == "status"
+            if _is_status(column) and not _OTHER_STATUS.search(label):
+                is_evident = any(meaning_of(word) in ("skip", "cancelled") for word in words)
+                is_evident |= self._kind == "receive" and _has_not_arrived(column)
+                is_evident |= topic_of(used) == "status" and any(map(_is_reversal, words))
+            return column.ask(_DOUBT, status="read it as a status") if is_evident else None
         is_received = self._kind == "receive" and _ARRIVED.search(column.beside("quantity"))
         if topic in ("other", "money"):
             is_evident &= own == ["reason"] or is_unsigned or is_paired
@@ -302,14 +311,12 @@ class Evidence:
             unknown = [at for at in words if direction_of(at) != "in" and meaning_of(at) != "sold"]
             if topic in ("kind", "status") and unknown and not self._has_negatives:
                 is_evident |= any(map(_is_reversal, words))
-                is_evident |= _is_status(column) and len(words) > 1 and not is_received
+                is_evident |= _is_status(column) and len(column.signs) > 1 and not is_received
                 is_evident |= is_unsigned and topic == "kind" and len(column.numbers) != 1
         if self._kind == "receive" and not is_received:
             is_evident |= _has_not_arrived(column)
-        if not is_evident or column.beside("direction"):
-            return None
         ways = {role: f"read it as the {role}" for role in ("direction", *own)}
-        return column.ask("may say which lines add to the stock", **ways)
+        return column.ask(_DOUBT, **ways) if is_evident else None
 
 
 def _code(column: _Column) -> Question | None:

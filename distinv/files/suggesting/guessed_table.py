@@ -12,9 +12,10 @@ from attrs import define, evolve, field
 
 from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
+from distinv.files.orders.days import FIXED_DATE
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import clean, is_blank
+from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.columns import Columns, ignore, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
@@ -24,7 +25,7 @@ from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE, choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
-from distinv.files.suggesting.statuses import MEANINGS, USUAL
+from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
 from distinv.files.suggesting.topics import PRICE, is_lot_detail, names_lot, topic_of
 from distinv.files.words import heading_of, scope_of
 from distinv.layout import IGNORE, Layout, Meaning
@@ -35,6 +36,7 @@ _SAMPLED_ROWS = 50
 _CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
 """Matches the heading of a date that can differ between two exports of the same sale."""
 _DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
+_SPELLED_DATE = re.compile(r"20\d\d[01]\d[0-3]\d$|(\d\d?\W+\w{3,9}|\w{3,9}\W+\d\d?)\W+20\d\d\b")
 _ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
 
 
@@ -45,8 +47,8 @@ class GuessedTable(Table):
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
     _evidence: Evidence = field(init=False)
-    _status: tuple[str, list[str]] | None = None
-    """The heading and the words of a delivery's status column, if every line is booked."""
+    _statuses: dict[str, list[str]] = field(factory=dict)
+    """The words in each status column of a delivery, if every line is booked."""
     _reasons: dict[str, int] | None = None
     """The first line for each reason why a row is unusable, or None once a row is usable."""
     _date_key: str | None = None
@@ -74,9 +76,10 @@ class GuessedTable(Table):
             columns = self.find_columns([*max(rows, key=len, default=())][:COLUMNS_MAX])
             rows = [[row.get(key) for key in columns.headings] for row in rows]
         is_settled = columns.system or columns.cells.keys() & {"date", "occurred_at"}
-        if is_settled or scope_of(columns.heading_for("reference")) == "order":
-            return
-        for at in columns.unused:
+        is_order = scope_of(columns.heading_for("reference")) == "order"
+        for at, name in () if is_settled else columns.rest.items():
+            if is_order and not FIXED_DATE.fullmatch(name):  # An order has many other dates.
+                continue
             if _are_days(columns.headings[at], [row[at] if row[at:] else "" for row in rows]):
                 columns.assign("date", at)
                 self._date_key = columns.headings[at]
@@ -116,13 +119,14 @@ class GuessedTable(Table):
     def used_layout(self, in_units: bool | None) -> Layout:
         layout = super().used_layout(in_units)
         outer = {key: role for key, role in self._outer.items() if key not in layout.columns}
-        layout = evolve(layout, columns={**layout.columns, **outer})
-        if self._status is None or "direction" in layout.columns.values():
-            return layout
+        roles, statuses = {**layout.columns, **outer}, dict(layout.statuses)
         # This file's statuses change nothing, but a later one such as "not received" must ask.
-        label, words = self._status
-        statuses = {**{word.strip() or EMPTY: "in" for word in words}, **layout.statuses}
-        return evolve(layout, columns={**layout.columns, label: "direction"}, statuses=statuses)
+        for label, words in self._statuses.items():
+            is_first = "direction" not in roles.values()
+            roles[label] = "direction" if is_first else "status"
+            names = [*words, EMPTY] if is_first else [f"{label}: {word}" for word in words]
+            statuses = dict.fromkeys(names, "in") | statuses
+        return evolve(layout, columns=roles, statuses=statuses)
 
     def role_of(self, key: str) -> str:
         return next(iter(self.find_columns([key]).cells), "")
@@ -204,8 +208,10 @@ class GuessedTable(Table):
         asked = {each.subject for each in questions}
         for label, role in self.unconfirmed.items() if "direction" in self.wanted.all else ():
             words = None if label in asked or role != IGNORE else self._evidence.status_words(label)
-            if words and not (self._status and all(map(is_blank, words))):
-                self._status = label, words
+            if words is not None:
+                self._statuses[label] = words
+                for word in [at for at in words if not (meaning_of(at) or direction_of(at))][:1]:
+                    self.notes.append(f"the unknown status {word!r:.60} skips no lines")
         for label, role in () if self.options.guess else self.unconfirmed.items():
             if label not in asked:
                 questions.append(self._confirmation(label, role))
@@ -295,10 +301,11 @@ class GuessedTable(Table):
 
 
 def _are_days(heading: str, cells: Sequence[Any]) -> bool:
-    """Return whether most cells are dates, which every export of a sale would repeat."""
+    """Return whether most filled cells are dates, which every export of a sale would repeat."""
     if topic_of(heading) in ("reversal", "status") or _CHANGING.search(heading_of(heading)):
         return False
-    return 2 * sum([bool(DATE.match(str(cell))) for cell in cells]) >= len(cells) > 0
+    found = [bool(DATE.match(str(at)) or _SPELLED_DATE.match(str(at))) for at in cells if at]
+    return 2 * sum(found) >= len(found) and any(cells[:2])
 
 
 def _find_lots(columns: Columns) -> bool:
