@@ -112,7 +112,4 @@ def heading_of(cell: object) -> str:
 
 @lru_cache(2_048)
 def _normalized(text: str) -> str:
-    if not text.isascii():
-        text = unicodedata.normalize("NFKD", text)
-        text = "".join([char for char in text if not unicodedata.combining(char)])
-    return _OTHER.sub("", text.casefold())
+    return _OTHER.sub("", unicodedata.normalize("NFKD", text).casefold())  # This drops accents too.

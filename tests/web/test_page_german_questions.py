@@ -19,7 +19,7 @@ _WITHOUT_MESSAGES = {"export", "questions.py", "text_options.py", "headings.py",
 _NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset|words_of", re.DOTALL)
 """Matches the functions that take patterns, log messages, lists of words and SQL."""
 _NEVER_SHOWN = re.compile(
-    r"undo (import {})?|count {}|order (changed|cancelled)|field limit|part, rowid|wc |auf lager"
+    r"undo (import {})?|count {}|order (changed|cancelled)|field limit|wc |auf lager"
     r"|(import sys;|yes true|no false|kg kgs|status cancelled) .*"
     r"|(on at in|main default|export import) .*|[\w ]+\n[\w\s]+"
 )

@@ -159,6 +159,8 @@ class Import(ABC):
         self.details.validate(names, self._spool, in_units)
         if stocktake is not None:  # An item's lines are added up after their units are converted.
             wrong = {row.sku: row.line for row in self._rows() if row.line in self.tally.rejected}
+            invalid = self.first_pass.invalid
+            wrong |= {sku: line for (sku, at), line in invalid if at == stocktake.location}
             for row in self._spool:
                 if row.sku in wrong and not self.tally.is_excluded(row.line):
                     self.tally.merge(row.line, wrong[row.sku])

@@ -23,19 +23,13 @@ def write_rejected(
     item's unit, such as kg. Raises StorageError if writing fails.
     """
     headings = [as_text(heading) for heading in table.headings]
-    headings += ["location"] if _needs_location(table) else []
+    headings += ["location"] if table.location and not table.columns.is_placed else []
     rows = _rows(table, rejected, in_units=in_units)
     try:
         with replacing(path) as part:
             write_rows(part, "csv", [*headings, "problem"], rows, bom=True)
     except OSError as error:
         raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
-
-
-def _needs_location(table: Table) -> bool:
-    """Return whether only the name of the sheet gives the location of the rows."""
-    columns = table.columns
-    return bool(table.location) and "location" not in columns.cells and not columns.by_location
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
@@ -57,7 +51,7 @@ def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Itera
             continue
         if in_units and amount is not None and str(cells[amount]).strip().isdigit():
             cells[amount] = f"{cells[amount]}.0"
-        if _needs_location(table):
+        if table.location and not table.columns.is_placed:
             cells.insert(len(table.headings), table.location)
         elif table.location and location is not None and is_blank(cells[location]):
             cells[location] = table.location

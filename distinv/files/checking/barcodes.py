@@ -29,10 +29,8 @@ def barcodes_in(cells: Any, *, is_literal: bool) -> list[str] | None:
 
     Raises InvalidRequest if a spreadsheet has damaged a barcode.
     """
-    found = [
-        _split(cell, is_literal=is_literal)
-        for cell in (cells if isinstance(cells, tuple) else [cells])
-    ]
+    cells = cells if isinstance(cells, tuple) else [cells]
+    found = [_split(cell, is_literal=is_literal) for cell in cells]
     if all(codes is None for codes in found):
         return None
     return [code for codes in found for code in codes or ()]

@@ -63,10 +63,10 @@ def with_barcodes(item: PutItem, barcodes: Sequence[str]) -> PutItemWithBarcodes
 class ItemDetails:
     """Collects, validates and previews the barcodes and reorder points of one import."""
 
-    def __init__(self, table: Table, tally: Tally, *, only_new: bool) -> None:
+    def __init__(self, table: Table, tally: Tally) -> None:
         self._table = table
         self._tally = tally
-        self._only_new = only_new
+        self._only_new = table.kind != "items"
         self._cells: list[_Cells] = []
         self.has_barcode_column = False
         self.barcodes: dict[str, tuple[str, ...]] = {}

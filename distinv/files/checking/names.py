@@ -129,12 +129,8 @@ class Names:
             self._create = True
         is_guess = "sku" not in table.columns.mapped and table.heading_for("sku").lower() != "sku"
         least = (min(len(self.items), len(self._others)) + 1) // 2
-        if (
-            is_guess
-            and least
-            and not table.is_listed
-            and (codes := table.column_with(self._others, least, short_ids=not self.creates))
-        ):
+        unsure = is_guess and least and not table.is_listed
+        if unsure and (codes := table.column_with(self._others, least, short_ids=not self.creates)):
             cause = (
                 "none of the SKUs in the file matches an existing item, but the values in column "
                 f"{codes!r:.60} do"

@@ -44,7 +44,7 @@ class Units:
         """Set `in_units` if the file has a fraction for an item that allows decimals."""
         for row in rows if self.in_units is None and self.scaled_items else ():
             with suppress(InvalidQuantity):
-                if row.sku in self.scaled_items and not self._number(row).is_whole:
+                if row.sku in self.scaled_items and self._number(row).times(0) is None:
                     self.in_units = True
                     return
 

@@ -13,12 +13,11 @@ FIXED_DATE = re.compile(
 _NOTED = re.compile(r"\(dated ([^()]+)\)")
 
 
-def day_of(date: object, status: object) -> str:
+def day_of(date: object, statuses: dict[str, object]) -> str:
     """Return the day of a line, followed by its statuses, or "" if it has no date."""
     if not date or not re.search(r"\w", day := _TIME.sub("", str(date)[:40]).strip()):
         return ""
-    cells = [*status.values()] if isinstance(status, dict) else status or ""
-    words = " ".join(re.findall(r"[^\W\d]+", str(cells)[:80].lower()))
+    words = " ".join(re.findall(r"[^\W\d]+", str([*statuses.values()])[:80].lower()))
     return f"{day}; {words}".removesuffix("; ") if day.isprintable() else ""
 
 

@@ -60,7 +60,7 @@ class OrderPass(FirstPass):
             self.notes["lines without an order reference were added to the preceding order"] = None
         reference, self._error = self._reference, None
         if "date" in values or reference != previous:  # Only an order's first line may be dated.
-            self._day = day_of(values.get("date"), values.get("status"))
+            self._day = day_of(values.get("date"), values.get("status", {}))
         self.has_locations |= "location" in values
         rows = self._parts_of(row)
         is_negative = bool(rows) and (rows[0].quantity < 0 or bool(_MINUS.search(rows[0].written)))

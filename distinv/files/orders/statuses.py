@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from distinv.errors import InvalidRequest
@@ -107,8 +107,6 @@ class OrderStatuses:
         self._is_system, self._meaning_of = table.layout.grouped, table.meaning_of
         self._numbers: dict[_Line, int] = {}
         self._lines: list[_Line] = []
-        self._recent: dict[tuple[str, Place, bool, bool], int] = {}
-        """A cache of the numbers by raw cells, which saves parsing them."""
         self._headings: dict[str, set[str]] = {}
         """The columns in which each status occurs."""
         self._orders: dict[str, tuple[int, ...]] = {}
@@ -120,18 +118,12 @@ class OrderStatuses:
     def add(self, reference: str, values: Mapping[str, Any], place: Place, negative: bool) -> int:
         """Record a line, and return a number that it shares with all lines of the same statuses."""
         counts_returns = "returned_quantity" in values and not is_blank(values["returned_quantity"])
-        raw = repr((values.get("status"), values.get("cancelled"))), place, negative, counts_returns
-        if (number := self._recent.get(raw)) is None:
-            if len(self._recent) == STATUSES_MAX:
-                self._recent.clear()
-            cells = (*_cells(values, "status"), *_cells(values, "cancelled"))
-            number = self._recent[raw] = self._number(_Line(cells, *raw[1:]))
-        known = self._orders.get(reference, ())
-        if known.count(number) < 2 and len(known) < STATUSES_MAX:
-            self._orders[reference] = tuple(sorted([*known, number]))
-        return number
-
-    def _number(self, line: _Line) -> int:
+        cells = [
+            _cell(heading, str(value).strip()[:100], role)
+            for role in ("status", "cancelled")
+            for heading, value in values.get(role, {}).items()
+        ]
+        line = _Line(tuple(filter(None, cells)), place, negative, counts_returns)
         if line not in self._numbers:
             self._numbers[line] = len(self._lines)
             self._lines.append(line)
@@ -142,7 +134,10 @@ class OrderStatuses:
                         f"the file has more than {STATUSES_MAX:,} different statuses; check "
                         f"whether column {cell.heading!r:.60} really holds statuses"
                     )
-        return self._numbers[line]
+        number, known = self._numbers[line], self._orders.get(reference, ())
+        if known.count(number) < 2 and len(known) < STATUSES_MAX:
+            self._orders[reference] = tuple(sorted([*known, number]))
+        return number
 
     def judge(self, row: ImportRow) -> Verdict:
         key = self._orders[row.about.reference], row.status
@@ -259,15 +254,12 @@ class OrderStatuses:
         return once - twice
 
 
-def _cells(values: Mapping[str, Any], column: str) -> list[_Cell]:
-    found, cells = values.get(column), []
-    for heading, value in found.items() if isinstance(found, dict) else [(column, found)]:
-        if not is_blank(value):
-            # JSON can contain lone surrogates, which no report could print.
-            text = str(value).strip()[:100].encode(errors="backslashreplace").decode()
-            text = "date" if _DATE.fullmatch(text) else "0" if _NO_DATE.fullmatch(text) else text
-            cells.append(_Cell(heading, text, column == "cancelled"))
-    return cells
+@lru_cache(STATUSES_MAX)
+def _cell(heading: str, text: str, role: str) -> _Cell | None:
+    # JSON can contain lone surrogates, which no report could print.
+    text = text.encode(errors="backslashreplace").decode()
+    text = "date" if _DATE.fullmatch(text) else "0" if _NO_DATE.fullmatch(text) else text
+    return None if is_blank(text) else _Cell(heading, text, role == "cancelled")
 
 
 def _verdict(statuses: tuple[Status, ...], line: _Line) -> Verdict:

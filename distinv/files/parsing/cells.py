@@ -71,7 +71,7 @@ def too_long(line: int) -> InvalidRequest:
     )
 
 
-class _Lines:
+class _Lines(Iterator[str]):
     """Iterator over the lines of a file that allows lines to be pushed back."""
 
     def __init__(self, file: TextIO) -> None:
@@ -82,9 +82,6 @@ class _Lines:
         self._taken_chars = 0
         self.number = 0
         self._reread_chars = 0
-
-    def __iter__(self) -> Iterator[str]:
-        return self
 
     def __next__(self) -> str:
         text = self._unread.popleft() if self._unread else self._file.readline(ROW_CHARS + 1)

@@ -166,6 +166,12 @@ def open_text(path: Path, encoding: str, newline: str | None = None) -> Iterator
         raise InvalidRequest(f"cannot read {str(path)!r}: {error.strerror}") from None
 
 
+def is_valid(path: Path, encoding: str) -> bool:
+    with suppress(OSError, ValueError):
+        return path.is_file() and _first_error(path, encoding) is None
+    return False
+
+
 def _first_error(path: Path, encoding: str) -> tuple[int, bytes] | None:
     """Return the number of the first undecodable line, and a sample that starts with that line."""
     decoder, line = codecs.getincrementaldecoder(encoding)(), 1

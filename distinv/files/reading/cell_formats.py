@@ -122,10 +122,6 @@ class ParsedNumber(msgspec.Struct, frozen=True):
     places: int
     unit: str = ""
 
-    @property
-    def is_whole(self) -> bool:
-        return self.times(0) is not None
-
     def times(self, power: int) -> int | None:
         """Return the number multiplied by 10**power, or None if the result is not an integer.
 

@@ -99,6 +99,10 @@ class Columns:
         """The normalized headings of the unused columns."""
         return {at: heading_of(self.headings[at]) for at in self.unused}
 
+    @property
+    def is_placed(self) -> bool:
+        return "location" in self.cells or bool(self.by_location)
+
     def label(self, at: int) -> str:
         return _label_of(self.headings, at)
 

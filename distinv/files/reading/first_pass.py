@@ -17,7 +17,7 @@ from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Row, Table
 from distinv.files.words import FRACTIONAL_UNITS, PIECES
 from distinv.layout import IGNORE
-from distinv.model import MAIN, Question
+from distinv.model import Question
 
 PAUSE_ROWS = 5_000
 """Number of lines to read before pausing to report progress and let other tasks run."""
@@ -46,13 +46,13 @@ class FirstPass:
         """The rows that are to be added up."""
         self._repeats: dict[str, list[ImportRow]] = {}
         """The further lines of each item that an `items` file lists more than once."""
-        self._invalid: list[tuple[Key, int]] = []
+        self.invalid: list[tuple[Key, int]] = []
         """The level and number of each invalid line that would have been merged with others."""
         self._times: dict[Key, int | None] = {}
         """The `occurred_at` of each level whose lines are added up."""
         self._unreadable: list[Question] = []
         """The error of the first line that cannot be read, if there is one."""
-        self.details = ItemDetails(table, tally, only_new=kind.name != "items")
+        self.details = ItemDetails(table, tally)
         self.skus: Mapping[str, str] = {}
         """The SKU that stands in for each of some codes in the file."""
         self._skips_no_code = table.layout.grouped
@@ -75,20 +75,12 @@ class FirstPass:
         self._levels.clear()
         self._merge_repeated_items()
         self._spool.flush()
-        self._link_invalid_lines()
+        for (sku, location), line in self.invalid if self._adds_up else ():
+            if first := self.named.get(location, {}).get(sku):
+                self.tally.merge(first, line)  # A sum is not booked without its invalid lines.
         signs = (row.quantity < 0 or row.written for row in self._spool)
         if self.kind.name == "adjust" and not self.table.is_plain and not any(signs):
             self.notes["all quantities are positive, so the import only adds stock"] = None
-
-    def _link_invalid_lines(self) -> None:
-        """Keep a sum from being booked without its invalid lines."""
-        for (sku, location), line in self._invalid if self._adds_up else ():
-            if first := self.named.get(location or MAIN, {}).get(sku):
-                self.tally.merge(first, line)
-        invalid = dict(self._invalid)
-        for row in self._spool if invalid and self.kind.count else ():
-            if wrong := invalid.get(key_of(row)) or invalid.get((row.sku, "")):
-                self.tally.merge(row.line, wrong)
 
     def _rows(self) -> Iterator[Row]:
         try:
@@ -173,8 +165,8 @@ class FirstPass:
     def _reject(self, row: Row, error: InvalidRequest) -> None:
         self.tally.reject_for(row.line, error)
         if self._adds_up or self.kind.count:
-            location = str(row.values.get("location", ""))
-            self._invalid.append(((str(row.values.get("sku", "")), location), row.line))
+            location = str(row.values.get("location", "")) or self.kind.location
+            self.invalid.append(((str(row.values.get("sku", "")), location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
             self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))
 

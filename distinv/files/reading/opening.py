@@ -5,8 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import islice, pairwise, takewhile
 from pathlib import Path
 from typing import Any, get_args
@@ -23,7 +22,7 @@ from distinv.files.parsing.cells import (
     check_separator,
     csv_rows,
 )
-from distinv.files.parsing.encodings import Content, inspect_file
+from distinv.files.parsing.encodings import Content, inspect_file, is_valid
 from distinv.files.parsing.json_cells import json_rows
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
@@ -85,7 +84,8 @@ def open_by_layout(
         unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
     )
     # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
-    is_detected = layout.encoding == "utf-8" or (layout.encoding and _charset(path) == "utf-8")
+    is_resaved = layout.encoding and is_valid(path, "utf-8") and not is_valid(path, "ascii")
+    is_detected = layout.encoding == "utf-8" or is_resaved
     encoding = options.encoding or (None if is_detected else layout.encoding)
     doubt = None
     try:
@@ -156,16 +156,6 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
     outer = {IGNORE, *INHERITED} if layout.format == "json" else set()
     if missing and columns.mapped - outer:
         raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")
-
-
-def _charset(path: Path) -> str:
-    """Return `ascii` or `utf-8` if the file is valid in that encoding, or else ""."""
-    with suppress(OSError, ValueError):
-        if path.is_file():
-            with path.open(encoding="utf-8") as file:
-                found = {text.isascii() for text in iter(partial(file.read, 1 << 20), "")}
-            return "ascii" if all(found) else "utf-8"
-    return ""
 
 
 def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
@@ -242,7 +232,7 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
     layout, encoding = table.layout, content.encoding
     # A byte-order mark speaks for itself, and an ASCII file says nothing about the next one.
     is_open = not encoding or encoding.startswith(("utf-8-", "utf-16", "utf-32"))
-    is_open = is_open or (encoding == "utf-8" and _charset(path) == "ascii")
+    is_open = is_open or (encoding == "utf-8" and is_valid(path, "ascii"))
     table.layout = evolve(
         layout,
         encoding=table.options.encoding or (layout.encoding if is_open else encoding),
@@ -280,7 +270,7 @@ def _locate_sheet(table: Table, sheet: str, expected: str) -> None:
     similar = [name for name in table.locations if folded(name) == folded(sheet)]
     if similar and (not table.location or folded(table.location) == folded(expected)):
         table.layout = evolve(table.layout, location=sheet if sheet in similar else similar[0])
-        if "location" not in table.columns.cells and not table.columns.by_location:
+        if not table.columns.is_placed:
             table.notes.append(f"the sheet's name was read as the location {table.location!r}")
 
 

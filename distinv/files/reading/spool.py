@@ -22,10 +22,10 @@ class Spool:
     def __init__(self) -> None:
         self._database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         self._database.execute("CREATE TABLE rows (part INTEGER, rows BLOB)")
+        self._database.execute("CREATE INDEX parts ON rows (part)")
         self._database.execute("BEGIN")
         self._waiting: list[ImportRow] = []
         self._part = 0
-        self._sorted = True
         self.replaced: dict[int, ImportRow] = {}
         """Rows that take the place of the stored ones, by line number."""
 
@@ -36,7 +36,6 @@ class Spool:
         """Add a row. Rows are read back ordered by `part`, and in insertion order within a part."""
         if part != self._part or len(self._waiting) == _ROWS:
             self.flush()
-            self._sorted = self._sorted and part >= self._part
             self._part = part
         self._waiting.append(row)
 
@@ -48,6 +47,5 @@ class Spool:
 
     def __iter__(self) -> Iterator[ImportRow]:
         self.flush()
-        order = "rowid" if self._sorted else "part, rowid"
-        for (rows,) in self._database.execute(f"SELECT rows FROM rows ORDER BY {order}"):
+        for (rows,) in self._database.execute("SELECT rows FROM rows ORDER BY part, rowid"):
             yield from [self.replaced.get(row.line, row) for row in _decode(rows)]

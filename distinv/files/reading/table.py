@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Container, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -78,17 +79,15 @@ class RowReader:
         self.columns, self.headings, self.layout = columns, columns.headings, layout
         labels = self.headings if layout.heading_row else [""] * len(self.headings)
         found = positions_of(layout.columns, labels)
-        self._tested = {at: found[at] for rule in layout.skip for at in rule.headings if at in found}
+        self._tested = {
+            at: found[at] for rule in layout.skip for at in rule.headings if at in found
+        }
         found.pop("problem", None)  # A file of rejected lines has this column.
         self._ignored = [found[key] for key in sorted(found) if layout.columns[key] == IGNORE]
         self._labels = labels_of(self.headings)
-        self._one: list[tuple[str, int]] = []
-        self._more: list[tuple[str, tuple[int, ...]]] = []
-        for name, positions in columns.cells.items():
-            if len(positions) == 1 and name not in _SPECIAL:
-                self._one.append((name, positions[0]))
-            else:
-                self._more.append((name, positions))
+        roles = columns.cells.items()
+        self._more = {name: at for name, at in roles if len(at) > 1 or name in _SPECIAL}
+        self._one = [(name, at[0]) for name, at in roles if name not in self._more]
         self.missing = columns.missing
         """For JSON, the required columns that these keys lack."""
         self.has_modifiers = any(name in columns.cells for name in MODIFIERS)
@@ -102,7 +101,7 @@ class RowReader:
 
     def values(self, cells: Sequence[Any]) -> dict[str, Any]:
         values = {name: cells[at] for name, at in self._one if cells[at] != ""}
-        for name, positions in self._more:
+        for name, positions in self._more.items():
             if name in _LISTS:
                 values[name] = [cells[at] for at in positions]
             elif name in ("status", "cancelled", "barcode"):
@@ -234,8 +233,6 @@ class Table:
     """Whether every imported column has one of distinv's standard headings."""
     unused: tuple[str, ...] = ()
     """Headings of the columns that the import ignores."""
-    _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
-    """A reader for each set of JSON keys, which can differ from object to object."""
     _new_keys: dict[str, None] = field(factory=dict)
     _outer: dict[str, str] = field(factory=dict)
     """The role of each key around a JSON list. It is empty for a key that must be asked about."""
@@ -398,13 +395,14 @@ class Table:
         used = {at: name for name, each in self.columns.cells.items() for at in each}
         used = {at: name for at, name in used.items() if name not in ("date", "lot")}
         used |= {at: amount for each in self.columns.by_location.values() for at in each}
+        reader_of = lru_cache(_READERS_MAX)(self._reader_of)  # Each JSON object has its own keys.
         stray, is_json = "", self.is_json
         for row in self.source(self.heading_line, len(self.headings)):
             cells, unreadable = row.cells, ""
             if not row.quoted:
                 self.is_export = False  # A spreadsheet resaved the file and may have mangled SKUs.
             if is_json:
-                reader = self._reader_of(tuple(cells))
+                reader = reader_of(tuple(cells))
                 cells = ["" if cell is None else cell for cell in cells.values()]
             if row.note and row.note not in self.notes:
                 self.notes.append(row.note)
@@ -516,18 +514,13 @@ class Table:
         self.unused = tuple(dict.fromkeys([*self.unused, *filter(str.strip, names)]))
 
     def _reader_of(self, names: tuple[str, ...]) -> RowReader:
-        reader = self._readers.get(names)
-        if reader is None:
-            # JSON can contain lone surrogates, which no report could print.
-            headings = [name.encode(errors="backslashreplace").decode() for name in names]
-            self.columns.headings = [*dict.fromkeys([*self.headings, *headings])]
-            if len(self.headings) > COLUMNS_MAX:
-                raise InvalidRequest(
-                    f"the JSON objects have more than {COLUMNS_MAX:,} different keys; remove the "
-                    "keys that you do not need"
-                )
-            if len(self._readers) == _READERS_MAX:
-                self._readers.clear()
-            reader = self._readers[names] = self._json_reader(headings)
-            self.note_headings(reader)
+        # JSON can contain lone surrogates, which no report could print.
+        headings = [name.encode(errors="backslashreplace").decode() for name in names]
+        self.columns.headings = [*dict.fromkeys([*self.headings, *headings])]
+        if len(self.headings) > COLUMNS_MAX:
+            raise InvalidRequest(
+                f"the JSON objects have more than {COLUMNS_MAX:,} different keys; remove the keys "
+                "that you do not need"
+            )
+        self.note_headings(reader := self._json_reader(headings))
         return reader

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cache
 from importlib.resources import files
 from typing import Any, Literal
@@ -20,10 +20,6 @@ def _options(text: str | None) -> Sequence[str]:
     return () if text is None else tuple([heading_of(each) for each in text.split("|")])
 
 
-def _markers(texts: Iterable[str]) -> Sequence[Sequence[str]]:
-    return [_options(text) for text in texts]
-
-
 def _columns(columns: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
     return {column: _options(text) for column, text in columns.items()}
 
@@ -34,7 +30,7 @@ class System:
 
     name: str
     """Name of the format as shown to the user, such as "a Magento stock source export"."""
-    markers: Sequence[Sequence[str]] = field(converter=_markers)
+    markers: Sequence[Sequence[str]] = field(converter=lambda texts: [*map(_options, texts)])
     """Headings that identify the format, along with its SKU column. Each has alternatives."""
     columns: Mapping[str, Sequence[str]] = field(converter=_columns)
     """Candidate headings for each column. The first non-empty cell is used.
@@ -91,15 +87,10 @@ class System:
             return False
         # Some markers are everyday words, but a file that has its own SKU column is not an export.
         groups = None if self.code_in == "brackets" else 1 if "sku" in headings else 2
-        for name in headings:
-            if name not in codes and name not in self.ignored:
-                if matches("sku", name, groups):
-                    return False
-                if self.rest_are_locations and any(
-                    matches(column, name) for column in ("on_hand", "quantity", "location")
-                ):
-                    return False
-        return True
+        others = [name for name in headings if name not in codes and name not in self.ignored]
+        roles = ("on_hand", "quantity", "location") if self.rest_are_locations else ()
+        has_sku = any(matches("sku", name, groups) for name in others)
+        return not has_sku and not any(matches(role, name) for role in roles for name in others)
 
 
 @cache
