@@ -254,6 +254,7 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
         # cells, so the values in such a file must not be taken literally.
         if row.quoted and encoding in ("utf-8", "") and not table.has_scans:
             table.is_export = is_exported(table.headings, is_workbook=not encoding)
+            # Other programs write these headings too.
             hints = {"date"} if table.kind == "orders" else {"lot", "status"}
             table.is_literal = table.is_export or {*table.headings} <= {*table.wanted.all} - hints
         # Import ids must never change, or a file would be booked again.

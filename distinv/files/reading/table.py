@@ -321,7 +321,8 @@ class Table:
             try:
                 if layout.grouped or layout.sku_format != "cell":
                     corrections.complete(values, layout)
-                rule = layout.skip and rules.find(layout.skip, row.line, reader.tested(cells))
+                skips = layout.skip
+                rule = rules.find(skips, row.line, reader.tested(cells)) if skips else None
                 skip = reader.apply(rule, cells, values) if rule else ""
             except InvalidRequest as error:
                 skip, problem = "", problem or str(error)
@@ -393,6 +394,7 @@ class Table:
         """Yield each raw row with its reader, a cell for each heading, and its problem."""
         reader, amount = RowReader(self.columns, self.layout), self.wanted.amount
         used = {at: name for name, each in self.columns.cells.items() for at in each}
+        # A spreadsheet error in a date or a lot leaves the quantity known.
         used = {at: name for at, name in used.items() if name not in ("date", "lot")}
         used |= {at: amount for each in self.columns.by_location.values() for at in each}
         reader_of = lru_cache(_READERS_MAX)(self._reader_of)  # Each JSON object has its own keys.
