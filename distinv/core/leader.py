@@ -1,9 +1,9 @@
 """The leader role: ordering, replicating and committing entries, and stepping down.
 
-`pacing.py` multicasts each batch to the followers that keep up. A lagging follower is caught up
-separately, with a probe and then chunks of entries. It never delays the others, because the leader
-waits for a quorum and not for the slowest follower. No entry is committed by counting replicas
-until the no-op of the leader's own ballot is committed (invariant 4).
+`pacing.py` multicasts each batch to the followers that keep up, and `catch_up.py` serves the rest.
+A lagging follower never delays the others, because the leader waits only for a quorum. No entry is
+committed by counting replicas until the no-op of the leader's own ballot is committed
+(invariant 4).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from distinv._util.throttle import Throttle
+from distinv.core.catch_up import CatchUp
 from distinv.core.events import (
     DropSubmissions,
     LeaderChanged,
@@ -21,7 +22,6 @@ from distinv.core.events import (
     NotAppended,
     ReadFailed,
     ReadReady,
-    SendEntries,
 )
 from distinv.core.leadership_transfer import LeadershipTransfer
 from distinv.core.pacing import Pacer
@@ -44,14 +44,12 @@ from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_b
 from distinv.wire.messages import (
     Append,
     AppendAck,
-    AppendMismatch,
     BallotRejected,
     Heartbeat,
     HeartbeatAck,
     Join,
     ReadIndex,
     ReadIndexReply,
-    SnapshotNeeded,
 )
 
 WRITES_IN_FLIGHT_MAX = 1
@@ -88,6 +86,7 @@ class Leader:
             for peer in node.other_voters()
         }
         self.pacer = Pacer(node, self._peers)
+        self.catch_up = CatchUp(node, ballot, self._peers, self.reads)
         self._heartbeat_at = node.now
         self._next_check_at = node.now + node.timing.heartbeat_us
         """Time of the next periodic check of the followers.
@@ -283,7 +282,7 @@ class Leader:
             if ack.verified > node.commit:
                 self._count_acks()
         if isinstance(ack, AppendAck):
-            self._on_append_ack(source, progress, ack)
+            self.catch_up.on_append_ack(source, progress, ack)
         else:
             self._on_heartbeat_ack(source, progress, ack)
         if self.transfer.target is not None:
@@ -310,113 +309,11 @@ class Leader:
             progress.abstains = ack.abstains
             self.changes.on_abstains(source)
         if progress.mode is Mode.PROBE:
-            self._probe(source, progress)
+            self.catch_up.probe(source, progress)
         elif ack.verified < self._node.log.last_index:
             # Use the index in this acknowledgement, because a follower that lost contact with this
             # leader must verify its log again.
-            self._check_stall(source, progress)
-
-    def _on_append_ack(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
-        arrived = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
-        if progress.mode is Mode.PROBE or arrived:
-            progress.sent = ack.verified
-            self._send_missing(source, progress)
-
-    def _probe(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Send an empty `Append` to find out how much of the log a responsive follower has."""
-        node = self._node
-        if node.now - progress.probed_at >= node.timing.retry_us:
-            progress.probed_at = node.now
-            node.send(peer, Append(self.ballot, node.log.last, (), node.commit, self.reads.round))
-
-    def _check_stall(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Probe a follower that responds to heartbeats but acknowledges no new entries, which
-        suggests message loss.
-        """
-        node = self._node
-        stall_us = node.with_writes_us(node.timing.pull_stall_us, 2)
-        if node.now - progress.progressed_at >= stall_us:
-            progress.progressed_at = node.now
-            # Keep `streams_since`: a follower that is missing only a few entries still counts as
-            # keeping up.
-            progress.mode = Mode.PROBE
-            self._probe(peer, progress)
-
-    def _on_mismatch(self, source: NodeId, message: AppendMismatch) -> None:
-        progress = self._peers.get(source)
-        if progress is None or message.ballot != self.ballot:
-            return
-        progress.last_heard = self._node.now
-        if message.matches >= message.previous_index:
-            # The follower has committed a different entry at this index, so the histories conflict.
-            # Probing again immediately would loop forever.
-            progress.enter(Mode.PROBE, self._node.now)
-            progress.probed_at = self._node.now
-            return
-        if progress.mode is Mode.CATCH_UP and message.previous_index != progress.sent:
-            return  # This responds to a message sent before the catch-up began.
-        before_covered = progress.sent < message.previous_index <= progress.covered
-        if progress.mode is Mode.STREAM and before_covered:
-            return  # The rejected message was sent before the missing entries were resent.
-        matches = min(message.matches, message.previous_index, self._node.log.last_index)
-        if matches < self._node.log.base.index:
-            self._send_snapshot_needed(source, progress)
-            return
-        progress.sent = max(progress.verified, matches)
-        self._send_missing(source, progress)
-
-    def _send_snapshot_needed(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Notify the follower that it needs a snapshot because its missing entries were compacted,
-        and probe it again later.
-        """
-        node = self._node
-        progress.enter(Mode.PROBE, node.now)
-        progress.probed_at = node.now
-        node.send(peer, SnapshotNeeded(self.ballot, node.log.base.index))
-
-    def _send_missing(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Send the entries after `progress.sent`: all of them if there are few, otherwise one
-        chunk.
-        """
-        node, log = self._node, self._node.log
-        previous = log.position(progress.sent)
-        if previous is None:
-            self._send_snapshot_needed(peer, progress)
-            return
-        if progress.sent == log.last_index:
-            progress.enter(Mode.STREAM, node.now)
-            return
-        progress.progressed_at = node.now
-        rest = log.last_index - progress.sent
-        if rest <= node.limits.append_window_entries:
-            entries = log.bodies(progress.sent + 1, log.last_index, node.limits.pull_bytes)
-            if entries is not None and len(entries) == rest:
-                message = Append(
-                    self.ballot, previous, tuple(entries), node.commit, self.reads.round
-                )
-                node.send(peer, message)
-                progress.covered = log.last_index
-                # The link is FIFO, so later batches arrive after this message.
-                progress.enter(Mode.STREAM, node.now)
-                return
-        progress.enter(Mode.CATCH_UP, node.now)
-        last = min(log.last_index, progress.sent + node.limits.append_window_entries)
-        node.emit(SendEntries(peer, self.ballot, previous, last, False))
-
-    def on_link_lost(self, peer: NodeId) -> None:
-        """Reset the peer's progress, so that it is probed as soon as it responds."""
-        progress = self._peers.get(peer)
-        if progress is not None:
-            progress.enter(Mode.PROBE, self._node.now)
-            progress.probed_at = -1_000_000_000
-            progress.abstains = None
-            progress.verified = 0  # The peer may now hold less than before.
-
-    def on_multicast_ended(self, peer: NodeId) -> None:
-        """Send an empty `Append` over the link, so that the follower reports a gap at once."""
-        node, progress = self._node, self._peers.get(peer)
-        if progress is not None and progress.mode is Mode.STREAM:
-            node.send(peer, Append(self.ballot, node.log.last, (), node.commit, self.reads.round))
+            self.catch_up.check_stall(source, progress)
 
     def _on_join(self, source: NodeId, message: Join) -> None:
         """Start replicating the log to a server that belongs to the cluster but has no vote."""
@@ -768,7 +665,6 @@ def _command_bytes(command: LogCommand) -> int:
 _MESSAGES: dict[type, Any] = {
     HeartbeatAck: Leader._on_ack,
     AppendAck: Leader._on_ack,
-    AppendMismatch: Leader._on_mismatch,
     ReadIndex: Leader._on_read_index,
     Join: Leader._on_join,
 }

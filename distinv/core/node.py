@@ -428,12 +428,12 @@ def _on_protocol_reported(node: Node, event: ProtocolReported) -> None:
 def _on_link_lost(node: Node, event: LinkLost) -> None:
     node.contradicting.discard(event.peer)  # The peer may have restarted with a different disk.
     if isinstance(node.role, Leader):
-        node.role.on_link_lost(event.peer)
+        node.role.catch_up.on_link_lost(event.peer)
 
 
 def _on_multicast_ended(node: Node, event: MulticastEnded) -> None:
     if isinstance(node.role, Leader):
-        node.role.on_multicast_ended(event.peer)
+        node.role.catch_up.on_multicast_ended(event.peer)
 
 
 def _on_election_replaced(node: Node, event: ElectionReplaced) -> None:
@@ -596,6 +596,11 @@ def _on_promise(node: Node, source: NodeId, message: Promise) -> None:
         _for_candidate(node, source, message)
 
 
+def _on_mismatch(node: Node, source: NodeId, message: AppendMismatch) -> None:
+    if isinstance(node.role, Leader):
+        node.role.catch_up.on_mismatch(source, message)
+
+
 def _for_leader(node: Node, source: NodeId, message: Any) -> None:
     if isinstance(node.role, Leader):
         node.role.on_message(source, message)
@@ -655,7 +660,7 @@ _MESSAGES: dict[type, Callable[[Node, NodeId, Any], None]] = {
     Join: _for_leader,
     HeartbeatAck: _for_leader,
     AppendAck: _for_leader,
-    AppendMismatch: _for_leader,
+    AppendMismatch: _on_mismatch,
     SnapshotNeeded: _for_follower,
     ReadIndex: _for_leader,
 }
