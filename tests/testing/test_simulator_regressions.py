@@ -10,12 +10,12 @@ import pytest
 from attrs import evolve
 
 from distinv.client.open_calls import Completion
-from distinv.errors import NoQuorum, OutcomeUnknown, TimedOut
+from distinv.errors import NoQuorum, OutcomeUnknown, StoreDamaged, TimedOut
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import EVENTS_MAX, MS
 from distinv.testing.simulator.cluster.world import Spinning, World
-from distinv.testing.simulator.faults.kinds import ChangeKey
+from distinv.testing.simulator.faults.kinds import ChangeKey, Damage
 from distinv.testing.simulator.faults.shared_log import lose_records
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Scenario, Schedule, Script
@@ -233,3 +233,27 @@ def test_simulated_log_rollback_loses_at_least_one_command(monkeypatch: pytest.M
     assert run.run().failure == ""
     assert run.cluster.service.has_forgotten
     assert run.world.history.model.seq > seqs[0]
+
+
+def test_refused_final_call_is_repeated_after_the_operator_breaks_a_tie(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Two stores differ, and the third server cannot decide because it needs a snapshot."""
+    fault = Damage(0, "leader", "diverge")
+    simulation = Simulation(0, calm_plan(3, keep=3, heal_all=True, faults=(fault,)))
+    run, pair = simulation.cluster, simulation.cluster.servers[:2]
+    for process in [*run.servers, *run.clients]:
+        process.start()
+    wait(run, lambda: all(each.applied > 5 for each in run.servers))
+    last = run.servers[2].engine.node.log.last_index
+    run.servers[2].crash()
+    wait(run, lambda: all(each.engine.node.log.base.index > last for each in pair))
+    assert fault.inject(run)
+    wait(run, lambda: all(each.engine.node.is_suspect for each in pair))
+    refuse = Mock(side_effect=StoreDamaged("a level is unreadable"))
+    monkeypatch.setattr(run.budget.damaged.engine.machine, "check_rows_for", refuse)
+    monkeypatch.setattr(Plan, "progress_us", 5_000 * MS)
+    assert simulation._run_liveness_phase() == ""
+    refuse.assert_called()
+    (client,) = run.clients
+    assert client.answered == client.issued
