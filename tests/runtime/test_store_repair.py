@@ -150,6 +150,45 @@ async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, mo
             await eventually(lambda: machine.has_checksums)
 
 
+async def with_older_store(directory, monkeypatch):
+    """Return a cluster whose only server is stopped, and has a store without checksums."""
+    config = with_timing(quick(), snapshot_rest_us=SECOND, snapshot_rest_ceiling_us=SECOND)
+    cluster = MemoryCluster(directory, 1, config=config)
+    with monkeypatch.context() as patch:
+        patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+        async with cluster.server(1), cluster.client() as client:
+            await client.put_item("MUG")
+            for _ in range(5):
+                await client.receive({"MUG": 1})
+    return cluster
+
+
+async def test_damage_from_before_an_upgrade_is_found_again_after_a_restart(tmp_path, monkeypatch):
+    cluster, store = await with_older_store(tmp_path, monkeypatch), tmp_path / "node-1" / STORE_FILE
+    with closing(sqlite3.connect(store)) as database, database:
+        assert database.execute("DELETE FROM ledger WHERE seq = 4").rowcount
+    for _ in range(2):
+        async with cluster.server(1) as server, cluster.client() as client:
+            await eventually(lambda: "damaged" in server._engine.maintenance.problem)
+            await client.receive({"MUG": 1})
+            assert server._engine.machine.cluster_settings.protocol == 4
+
+
+async def test_older_store_gets_no_checksums_until_there_is_room_to_verify_it(
+    tmp_path, monkeypatch, caplog
+):
+    cluster = await with_older_store(tmp_path, monkeypatch)
+    monkeypatch.setattr(snapshots, "_RESERVE_BYTES", 1 << 60)
+    async with cluster.server(1) as server, cluster.client() as client:
+        machine = server._engine.machine
+        await eventually(lambda: "no room for a copy" in caplog.text)
+        await client.receive({"MUG": 1})
+        machine.flush()
+        assert (machine.cluster_settings.protocol, machine.has_checksums) == (4, False)
+        monkeypatch.setattr(snapshots, "_RESERVE_BYTES", 0)
+        await eventually(lambda: machine.has_checksums)
+
+
 def test_only_the_first_and_the_latest_damaged_store_are_kept(tmp_path):
     for content in "abcd":
         (tmp_path / STORE_FILE).write_text(content)

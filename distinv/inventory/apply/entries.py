@@ -131,9 +131,9 @@ class EntryApplier:
         self.damage_rejections = 0
         """Number of commands that were rejected because they need damaged rows."""
         self.awaits_verification = False
-        """Whether a thread is verifying the older rows, which get no checksums until it is done.
+        """Whether the older rows must still pass a verification before they get checksums.
 
-        Converting them meanwhile would stall the caller, which must regain the GIL after each row.
+        The scrub waits too, because it would compete with the verifying thread for the GIL.
         """
         self._connection = StoreConnection(path, durable=durable)
         self._database = self._connection.database
