@@ -233,6 +233,12 @@ def test_mismatches_from_unknown_peers_or_other_ballots_are_ignored() -> None:
     assert len(cluster.messages(Append)) == sent + 1
 
 
+def test_follower_ignores_a_mismatch() -> None:
+    cluster = CoreCluster()
+    cluster[2].turn(events.Received(C, AppendMismatch(ONE, 3, 1)))
+    assert cluster.messages(Append) == []
+
+
 def test_server_says_so_if_it_lacks_the_requested_entries() -> None:
     cluster = CoreCluster()
     cluster[2].turn(events.Received(A, Pull(ONE, ORIGIN, 40, ONE)))
