@@ -15,10 +15,13 @@ from pathlib import Path
 import anyio
 import pytest
 from documents import DOCS, blocks
+from prepared_stores import copy_store
 
 from distinv import InventoryStore, StaleVersion, UnknownItem
 from distinv.api.backend import backend_of
 from distinv.frontend.methods import AsyncInventory
+
+START_US = 1_800_000_000_000_000
 
 
 class Cancelled(BaseException):
@@ -89,10 +92,23 @@ def opening_stock(tmp_path, monkeypatch):
     Path("opening.csv").write_text("sku,quantity\nMUG,20\nCONSOLE,20\n")
 
 
+@cache
+def opened_shop():
+    store = InventoryStore(clock=lambda: START_US)
+    store.put_item("MUG")
+    store.put_item("CONSOLE")
+    store.put_location("till-7", sellable=True)
+    store.import_file("opening.csv", kind="receive", import_id="opening")
+    store.receive({"MUG": 30})
+    store.receive({"MUG": 20}, location="till-7")
+    store.reserve({"MUG": 1}, ttl=1)
+    return store
+
+
 @contextmanager
 def shop(step=None, disturb=None):
     """Yield a store with an expired cart, which calls `disturb` before its request `step`."""
-    now_us, steps = 1_800_000_000_000_000, count()
+    steps = count()
 
     def disturbed(method):
         async def request(*arguments):
@@ -102,15 +118,8 @@ def shop(step=None, disturb=None):
 
         return request
 
-    with InventoryStore(clock=lambda: now_us) as store:
-        store.put_item("MUG")
-        store.put_item("CONSOLE")
-        store.put_location("till-7", sellable=True)
-        store.import_file("opening.csv", kind="receive", import_id="opening")
-        store.receive({"MUG": 30})
-        store.receive({"MUG": 20}, location="till-7")
-        store.reserve({"MUG": 1}, ttl=1)
-        now_us += 2_000_000
+    with InventoryStore(clock=lambda: START_US + 2_000_000) as store:
+        copy_store(opened_shop(), store)
         backend = backend_of(store)
         for name in "send", "begin", "query":
             setattr(backend, name, disturbed(getattr(backend, name)))

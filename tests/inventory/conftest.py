@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, open_shop
+from prepared_stores import prepared
 
 
 @pytest.fixture
@@ -18,9 +19,4 @@ def store() -> Iterator[CheckedStore]:
 @pytest.fixture
 def shop(store: CheckedStore) -> CheckedStore:
     """Items A and B in stock and C without stock, at `main`, `back` and unsellable `quarantine`."""
-    for sku in "ABC":
-        store.put_item(sku)
-    store.put_location("back")
-    store.put_location("quarantine", sellable=False)
-    store.receive({"A": 10, "B": 5})
-    return store
+    return prepared(store, open_shop)

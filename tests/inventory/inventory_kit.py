@@ -88,6 +88,15 @@ class CheckedStore(InventoryStore):
         assert self.machine.problems() == []
 
 
+def open_shop(store: InventoryStore) -> None:
+    """Create the contents of the `shop` fixture."""
+    for sku in "ABC":
+        store.put_item(sku)
+    store.put_location("back")
+    store.put_location("quarantine", sellable=False)
+    store.receive({"A": 10, "B": 5})
+
+
 class Log:
     """The committed log of one cluster. Each new entry is applied to one state machine."""
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 from attrs import evolve
-from inventory_kit import DAY_US, CheckedStore, Log, outcome
+from inventory_kit import DAY_US, CheckedStore, Log, open_shop, outcome
 
 from distinv import (
     InvalidRequest,
@@ -48,6 +48,12 @@ WEEK_US = 7 * DAY_US
 def store(tmp_path: Path) -> Iterator[CheckedStore]:
     with CheckedStore(str(tmp_path / "store"), SMALL) as opened:
         yield opened
+
+
+@pytest.fixture
+def shop(store: CheckedStore) -> CheckedStore:
+    open_shop(store)
+    return store
 
 
 def operation(machine: StateMachine, seq: int, **fields: int) -> Archive:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, open_shop
+from prepared_stores import prepared
 
 from distinv import (
     IdempotencyKeyReused,
@@ -21,13 +22,17 @@ from distinv.inventory.protocol.commands import Command
 BOTH = ["berlin", "hamburg"]
 
 
-@pytest.fixture
-def chain(shop: CheckedStore) -> CheckedStore:
+def open_chain(shop: CheckedStore) -> None:
     """Berlin has 10 of A and 2 of B. Hamburg has 15 of A and 1 of C."""
+    open_shop(shop)
     for name, stock in zip(BOTH, ({"A": 10, "B": 2}, {"A": 15, "C": 1}), strict=True):
         shop.put_location(name)
         shop.receive(stock, location=name)
-    return shop
+
+
+@pytest.fixture
+def chain(store: CheckedStore) -> CheckedStore:
+    return prepared(store, open_chain)
 
 
 @pytest.fixture(params=["reserve", "ship", "purchase", "hold"])

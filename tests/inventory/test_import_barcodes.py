@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from prepared_stores import prepared
 
 from distinv import InventoryStore
 from distinv.api.backend import backend_of
@@ -21,13 +22,16 @@ MUG, BOX, NEW, UPC = "4006381333931", "14006381333938", "5012345000015", "036000
 Import = Callable[..., ImportReport]
 
 
+def stock_up(store: InventoryStore) -> None:
+    store.put_item("MUG", name="Mug", barcodes=[MUG, BOX])
+    store.set_thresholds("MUG", reorder_point=5)
+    store.put_item("FLOUR", unit="kg", scale=3, attributes={"upc": UPC})
+
+
 @pytest.fixture
 def store() -> Iterator[InventoryStore]:
     with InventoryStore() as store:
-        store.put_item("MUG", name="Mug", barcodes=[MUG, BOX])
-        store.set_thresholds("MUG", reorder_point=5)
-        store.put_item("FLOUR", unit="kg", scale=3, attributes={"upc": UPC})
-        yield store
+        yield prepared(store, stock_up)
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from prepared_stores import prepared
 
 from distinv import AnswerNeeded, InventoryStore, Question
 from distinv.files.suggesting.evidence import CHUNK_ROWS
@@ -17,15 +18,18 @@ from distinv.files.suggesting.systems import systems
 START = {"CUP": 50, "JUG": 50, "CUP@harbour": 50}
 
 
+def stock_up(store: InventoryStore) -> None:
+    store.put_location("harbour")
+    store.put_item("CUP")
+    store.put_item("JUG")
+    store.receive({"CUP": 50, "JUG": 50})
+    store.receive({"CUP": 50}, location="harbour")
+
+
 @pytest.fixture
 def store() -> Iterator[InventoryStore]:
     with InventoryStore() as store:
-        store.put_location("harbour")
-        store.put_item("CUP")
-        store.put_item("JUG")
-        store.receive({"CUP": 50, "JUG": 50})
-        store.receive({"CUP": 50}, location="harbour")
-        yield store
+        yield prepared(store, stock_up)
 
 
 def changes(store: InventoryStore) -> dict[str, int]:

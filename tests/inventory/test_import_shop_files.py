@@ -9,20 +9,24 @@ from typing import Any
 
 import pytest
 from inventory_kit import CheckedStore
+from prepared_stores import prepared
 
 from distinv.errors import InvalidRequest
 from distinv.model import LevelChange
+
+
+def stock_up(store: CheckedStore) -> None:
+    for sku in ("MUG", "PLATE", "00417", "4006381333931"):
+        store.put_item(sku)
+    store.put_item("FLOUR", unit="kg", scale=3)
+    store.receive({"MUG": 10, "PLATE": 5, "00417": 10, "4006381333931": 10})
 
 
 @pytest.fixture
 def goods(tmp_path: Path) -> Any:
     """A store with a few items in stock."""
     with CheckedStore() as store:
-        for sku in ("MUG", "PLATE", "00417", "4006381333931"):
-            store.put_item(sku)
-        store.put_item("FLOUR", unit="kg", scale=3)
-        store.receive({"MUG": 10, "PLATE": 5, "00417": 10, "4006381333931": 10})
-        yield store
+        yield prepared(store, stock_up)
 
 
 def imported(store: CheckedStore, folder: Path, text: str, kind: Any, **options: Any) -> Any:

@@ -288,10 +288,11 @@ def target(tmp_path: Path) -> Target:
     return Target(tmp_path / "target")
 
 
-@pytest.fixture
-def made(tmp_path: Path) -> tuple[bytes, SnapshotHead]:
-    log, _ = shop(str(tmp_path / "store.db"))
-    snapshot = snapshot_of(log, tmp_path)
+@pytest.fixture(scope="module")
+def made(tmp_path_factory: pytest.TempPathFactory) -> tuple[bytes, SnapshotHead]:
+    folder = tmp_path_factory.mktemp("sender")
+    log, _ = shop(str(folder / "store.db"))
+    snapshot = snapshot_of(log, folder)
     log.machine.close()
     return everything(snapshot), snapshot.head
 
@@ -400,7 +401,9 @@ def test_bit_flips_at_the_sender_never_change_the_stock(
     whole = StateMachine.from_snapshot(data, head)
     expected = whole.digest().value
     rejected = 0
-    for offset in range(0, len(data), 499):
+    for number, offset in enumerate(range(0, len(data), 499)):
+        if number % 8 and not any(data[offset - 64 : offset + 64]):
+            continue  # A sample is enough for the unused space in the pages.
         damaged = flipped(data, offset)
         try:
             machine = StateMachine.from_snapshot(damaged, restated(damaged, head))

@@ -17,11 +17,14 @@ from random import Random
 import httpx
 import msgspec
 import pytest
+from prepared_stores import prepared
 
 from distinv import InvalidRequest, InventoryStore, PartitionedClient, Refused
 from distinv.api import calls, query_builders
+from distinv.api.backend import backend_of
 from distinv.config import Limits
 from distinv.credentials import RIGHTS, make_claims
+from distinv.frontend.methods import AsyncInventory
 from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
@@ -74,7 +77,11 @@ def operation_of(steps):
 
 
 def store_after(steps):
-    store = InventoryStore()
+    assert steps[: len(OPENING)] == [*OPENING]
+    return run_steps(prepared(InventoryStore(), run_steps), steps[len(OPENING) :])
+
+
+def run_steps(store, steps=OPENING):
     for name, arguments in steps:
         getattr(store, name)(**arguments)
     return store
@@ -318,6 +325,14 @@ async def contents(client):
     )
 
 
+async def contents_after(steps):
+    """Return the contents of a store whose methods were called directly."""
+    with store_after(steps) as store:
+        inventory = AsyncInventory()
+        inventory._backend = backend_of(store)
+        return await contents(inventory)
+
+
 def as_json(name, arguments):
     sent = msgspec.to_builtins(arguments)
     if name == "set_on_hand":
@@ -356,8 +371,7 @@ def one_of_each_form(found):
 
 async def check_http(example):
     *steps, (name, arguments) = example
-    async with inventory_with(example) as client:
-        expected = await contents(client)
+    expected = await contents_after(example)
     for send in by_route, by_execute:
         async with inventory_with(steps) as client:
             transport = httpx.ASGITransport(make_app(client, hosts=("localhost",)))
@@ -402,9 +416,8 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
                 if method == "reserve":
                     ids[len(ids) + 1] = value.id
             found = await contents(client)
-        async with inventory_with(steps) as client:
-            # Skip the ledger, since a cross-partition order uses its own references.
-            assert found[:-1] == (await contents(client))[:-1]
+        # Skip the ledger, since a cross-partition order uses its own references.
+        assert found[:-1] == (await contents_after(steps))[:-1]
     assert usable
 
 
