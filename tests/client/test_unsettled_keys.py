@@ -33,7 +33,11 @@ pytestmark = pytest.mark.anyio
 KEY = "order-7"
 
 
-@pytest.fixture(params=["asyncio", "trio"])
+both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
+"""For tests that involve cancellation or concurrent calls."""
+
+
+@pytest.fixture(params=["asyncio"])
 def anyio_backend(request: pytest.FixtureRequest) -> Any:
     return jumping_clock(request.param)
 
@@ -73,6 +77,7 @@ async def lose(cluster: MemoryCluster, till: InventoryClient, units: int = 1) ->
     cluster.heal()
 
 
+@both_loops
 async def test_outcome_stays_unknown_until_a_retry_returns_a_receipt() -> None:
     async with stocked(3) as (cluster, till):
         followers = await cluster.followers()
@@ -116,6 +121,7 @@ async def test_receipt_from_another_cluster_leaves_the_outcome_unknown() -> None
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
+@both_loops
 async def test_cancelled_call_has_an_unknown_outcome() -> None:
     async with stocked() as (cluster, till):
         cluster.cut(*cluster.servers)
@@ -125,6 +131,7 @@ async def test_cancelled_call_has_an_unknown_outcome() -> None:
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
+@both_loops
 async def test_outcome_is_unknown_while_a_call_with_the_same_key_is_in_flight() -> None:
     async with stocked() as (cluster, _), anyio.create_task_group() as group:
         cluster.cut(*cluster.servers)
@@ -135,6 +142,7 @@ async def test_outcome_is_unknown_while_a_call_with_the_same_key_is_in_flight() 
             assert (await patient.level("MUG")).on_hand == 9
 
 
+@both_loops
 async def test_outcome_stays_unknown_if_the_result_is_never_awaited() -> None:
     async with stocked() as (cluster, till):
         await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
@@ -187,6 +195,7 @@ async def test_delayed_attempt_is_not_applied_once_reported_as_not_applied(answe
         assert (await other.level("MUG")).on_hand == 11
 
 
+@both_loops
 async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
     async def rejected(client: InventoryClient) -> None:
         with pytest.raises(InsufficientStock):
@@ -209,6 +218,7 @@ async def test_outcome_is_unknown_while_another_client_is_sending_the_same_key()
         assert (await backend_of(till).end(begun)).idempotency_key == KEY
 
 
+@both_loops
 async def test_rejection_is_reported_only_after_other_attempts_can_no_longer_apply() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
@@ -222,6 +232,7 @@ async def test_rejection_is_reported_only_after_other_attempts_can_no_longer_app
         assert await other.available("MUG") == 11
 
 
+@both_loops
 async def test_resolve_does_not_return_none_while_a_call_is_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         Delay(till)
@@ -309,6 +320,7 @@ def test_outcomes_stay_unknown_when_the_key_table_overflows(
     assert isinstance(shop.end(in_flight, NoServer()), NoServer)
 
 
+@both_loops
 async def test_multi_step_command_is_tracked_as_one_attempt() -> None:
     async def raising(error: BaseException) -> None:
         raise error

@@ -21,6 +21,8 @@ SOLD = [(9, 9), (8, 8), (7, 7)]
 
 in_real_time = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
 """Marker for tests with file I/O, during which a virtual clock would advance by hours."""
+on_one_loop = pytest.mark.parametrize("anyio_backend", ["asyncio"], indirect=True)
+"""Marker for tests without timeouts, cancellation or tasks that other tests do not cover."""
 
 
 @asynccontextmanager

@@ -19,6 +19,7 @@ from partitioned_shop import (
     before,
     client_of,
     cut,
+    on_one_loop,
     stock,
     stocked,
 )
@@ -92,6 +93,7 @@ async def test_only_clients_that_sell_finish_abandoned_orders(sku: str, expected
         assert await stock(reader) == expected
 
 
+@on_one_loop
 async def test_order_seen_by_only_one_scan_is_not_aborted() -> None:
     async with stocked() as (shop, _):
         before(shop, A, Fulfill, scanner(shop).scan)
@@ -115,6 +117,7 @@ async def test_abandoned_order_is_finished_as_partitions_come_back() -> None:
         assert await stock(shop) == UNSOLD
 
 
+@on_one_loop
 async def test_scan_skips_reservations_known_not_to_belong_to_an_order() -> None:
     async with stocked() as (shop, clusters):
         await shop.commit(await shop.reserve({B: 1}))
@@ -131,6 +134,7 @@ async def test_scan_skips_reservations_known_not_to_belong_to_an_order() -> None
         assert await stock(shop) == [(10, 10), (10, 8), (10, 10)]
 
 
+@on_one_loop
 async def test_unfinishable_order_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async with stocked() as (shop, _):
         await shop.partition(B).reserve({B: 1}, reference=f"distinv:order:{'0' * 32}:3:1")

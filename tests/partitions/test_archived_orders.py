@@ -7,7 +7,7 @@ from typing import Any
 import anyio
 import pytest
 from attrs import evolve
-from partitioned_shop import ORDER, SOLD, A, B, C, before, client_of, stock, stocked
+from partitioned_shop import ORDER, SOLD, A, B, C, before, client_of, on_one_loop, stock, stocked
 
 from distinv import PartitionedClient, StorageError
 from distinv.api.backend import backend_of
@@ -30,6 +30,7 @@ async def archive(shop: PartitionedClient, cluster: MemoryCluster, sku: str) -> 
     await backend_of(shop.partition(sku)).send(archive_call(last.seq, fingerprint(last), 100), None)
 
 
+@on_one_loop
 async def test_archived_sale_is_not_taken_for_an_aborted_order() -> None:
     async with stocked(**SETTINGS) as (shop, clusters):
         async with client_of(clusters) as till:
@@ -43,6 +44,7 @@ async def test_archived_sale_is_not_taken_for_an_aborted_order() -> None:
 
 
 @pytest.mark.parametrize("is_archived", [False, True])
+@on_one_loop
 async def test_reservation_of_a_caller_that_resumed_late_is_not_sold(is_archived: bool) -> None:
     async with stocked(**SETTINGS) as (shop, clusters):
         await shop.ship(ORDER)

@@ -6,7 +6,7 @@ from datetime import timedelta
 from uuid import UUID
 
 import pytest
-from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, stock, stocked
+from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, on_one_loop, stock, stocked
 
 from distinv import InvalidRequest, InventoryStore, LiveStock, TimedOut, calls
 
@@ -17,6 +17,7 @@ MINUTE = timedelta(minutes=1)
 
 
 @both_clients
+@on_one_loop
 async def test_uuid_means_its_string(partitioned: bool) -> None:
     async with stocked() as (whole, _):
         shop, lines = (whole, ORDER) if partitioned else (whole.partition(A), {A: 1})
@@ -45,6 +46,7 @@ def test_option_of_another_type_is_reported_with_its_own_limit(option: str, most
 
 
 @both_clients
+@on_one_loop
 async def test_timedelta_is_a_duration(partitioned: bool) -> None:
     assert calls.extend(1, ttl=MINUTE) == calls.extend(1, ttl=60)
     async with stocked() as (whole, _):
@@ -66,6 +68,7 @@ async def test_timedelta_is_a_timeout_of_clients_and_live_stock() -> None:
                 await live.wait(1_000, timeout=timedelta(seconds=1))
 
 
+@on_one_loop
 async def test_reverse_finds_the_partition_of_a_receipt() -> None:
     async with stocked() as (shop, _):
         sales = {sku: await shop.ship({sku: quantity}) for sku, quantity in ORDER.items()}
@@ -81,6 +84,7 @@ async def test_reverse_finds_the_partition_of_a_receipt() -> None:
         assert await stock(shop) == SOLD
 
 
+@on_one_loop
 async def test_set_reorder_point_sets_and_removes_it() -> None:
     async with stocked() as (shop, _):
         for point in 5, None:

@@ -8,7 +8,18 @@ from typing import Any
 
 import anyio
 import pytest
-from partitioned_shop import SKUS, A, B, C, client_of, cut, in_real_time, memory_clusters, stocked
+from partitioned_shop import (
+    SKUS,
+    A,
+    B,
+    C,
+    client_of,
+    cut,
+    in_real_time,
+    memory_clusters,
+    on_one_loop,
+    stocked,
+)
 
 from distinv import ConfigError, InvalidLocation, InventoryStore, PartitionedClient, Unavailable
 from distinv.api.backend import backend_of
@@ -29,6 +40,7 @@ def test_invalid_partition_list_is_rejected(names: list[str]) -> None:
         PartitionedClient(names)
 
 
+@on_one_loop
 async def test_client_with_the_wrong_partition_list_is_rejected_for_every_sku() -> None:
     async with memory_clusters(4) as (one, two, three, four):
         async with client_of([one, two]) as reader:
@@ -110,6 +122,7 @@ async def write_old_layout(clusters: list[MemoryCluster]) -> None:
 
 
 @pytest.mark.parametrize("old", [False, True])
+@on_one_loop
 async def test_empty_partition_is_rejected(old: bool, tmp_path: Path) -> None:
     async with memory_clusters() as (one, two, three), MemoryCluster(1, name="shop-2") as empty:
         async with client_of([one, two, three]) as shop:
@@ -123,6 +136,7 @@ async def test_empty_partition_is_rejected(old: bool, tmp_path: Path) -> None:
             assert not await plain.list_items()
 
 
+@on_one_loop
 async def test_partition_of_another_inventory_is_rejected(tmp_path: Path) -> None:
     async with stocked() as (_, (one, _, three)), stocked() as (_, (_, other, _)):
         await assert_second_is_rejected([one, other, three], tmp_path / "a.csv", "different invent")
@@ -146,6 +160,7 @@ async def test_layout_is_rechecked_if_cluster_changes_during_a_read() -> None:
 
 
 @pytest.mark.parametrize("sent", range(1, 6))
+@on_one_loop
 async def test_interrupted_layout_creation_is_completed(sent: int) -> None:
     async with memory_clusters() as clusters:
         async with client_of(clusters) as crashing:
@@ -187,6 +202,7 @@ async def test_partition_is_usable_while_all_others_are_down() -> None:
         assert await till.available(B) == 10
 
 
+@on_one_loop
 async def test_empty_cluster_can_be_declared_a_partition() -> None:
     async with stocked() as (_, (one, _, three)), MemoryCluster(1, name="shop-2") as new:
         async with one.client() as intact, new.client() as empty:

@@ -21,6 +21,7 @@ from partitioned_shop import (
     cut,
     in_real_time,
     memory_clusters,
+    on_one_loop,
     stock,
     stocked,
 )
@@ -41,6 +42,7 @@ async def all_rows(listing: Any, limit: int) -> list[Any]:
             return rows
 
 
+@on_one_loop
 async def test_update_is_checked_in_all_partitions_first() -> None:
     async with stocked() as (shop, clusters):
         await shop.put_item(C, discontinued=True)
@@ -78,6 +80,7 @@ async def test_partial_update_is_completed_by_retry_with_its_key() -> None:
         assert await stock(shop) == [(0, 0)] * 3
 
 
+@on_one_loop
 async def test_location_changes_apply_to_all_partitions() -> None:
     async with stocked() as (shop, _):
         assert await shop.put_location("back", sellable=False) in await shop.list_locations()
@@ -89,6 +92,7 @@ async def test_location_changes_apply_to_all_partitions() -> None:
         assert [len(await each.list_locations()) for each in shop.partitions] == [1, 1, 1]
 
 
+@on_one_loop
 async def test_reservation_id_encodes_its_partition() -> None:
     async with stocked() as (shop, _):
         with pytest.raises(KeyError):
@@ -107,6 +111,7 @@ async def test_reservation_id_encodes_its_partition() -> None:
 
 
 @pytest.mark.parametrize("limit", [1, 7, 1_000])
+@on_one_loop
 async def test_lists_are_merged_across_partitions(limit: int) -> None:
     async with stocked() as (shop, _):
         await shop.execute([calls.set_thresholds(sku, reorder_point=10) for sku in SKUS])
@@ -151,6 +156,7 @@ async def test_watch_resumes_from_every_token() -> None:
         assert (await take(watch, 1))[0].kind == "ship"
 
 
+@on_one_loop
 async def test_watch_reports_which_operation_each_line_belongs_to() -> None:
     async with stocked() as (shop, _):
         watch = shop.watch(kinds=["receive"])
@@ -193,6 +199,7 @@ async def test_interrupted_import_applies_each_line_once(tmp_path: Path) -> None
         assert await stock(shop) == UNSOLD
 
 
+@on_one_loop
 async def test_calls_unsupported_with_partitions_are_rejected() -> None:
     async with stocked() as (shop, _):
         for call in (

@@ -4,7 +4,20 @@ from __future__ import annotations
 
 import anyio
 import pytest
-from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, client_of, cut, stock, stocked
+from partitioned_shop import (
+    ORDER,
+    SOLD,
+    UNSOLD,
+    A,
+    B,
+    C,
+    before,
+    client_of,
+    cut,
+    on_one_loop,
+    stock,
+    stocked,
+)
 
 from distinv import (
     FinishReport,
@@ -25,6 +38,7 @@ from distinv.wire.keyring import make_credential
 pytestmark = pytest.mark.anyio
 
 
+@on_one_loop
 async def test_single_partition_order_is_one_command() -> None:
     async with stocked() as (shop, clusters):
         seq = (await shop.level(B)).as_of
@@ -66,6 +80,7 @@ async def test_order_is_sold_once_when_a_till_retries_with_the_same_key() -> Non
         assert await stock(till) == SOLD
 
 
+@on_one_loop
 async def test_rejected_order_lists_all_shortages_and_does_not_use_up_its_key() -> None:
     async with stocked() as (shop, _):
         for short in ([A, C], [B, C], [C], [C]):
@@ -140,6 +155,7 @@ async def test_cancelled_order_ends_its_reservations(kind: type, expected: objec
         assert await stock(shop) == expected
 
 
+@on_one_loop
 async def test_order_is_sold_even_if_its_key_was_reused_in_another_partition() -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: shop.put_item(C, idempotency_key="k"))
@@ -147,6 +163,7 @@ async def test_order_is_sold_even_if_its_key_was_reused_in_another_partition() -
         assert await stock(shop) == SOLD
 
 
+@on_one_loop
 async def test_finish_orders_raises_if_the_primary_reservation_is_lost() -> None:
     async with stocked() as (shop, _):
         await shop.fulfill(await shop.reserve({A: 1}))  # This reuses the id, as after a restore.

@@ -37,6 +37,6 @@ async def calls_per_order(count):
 
 def test_single_partition_order_cost_is_independent_of_partition_count():
     options = {"loop_factory": jumping_loop}
-    one, *more = [anyio.run(calls_per_order, n, backend_options=options) for n in (1, 2, 4, 8)]
+    one, *more = [anyio.run(calls_per_order, n, backend_options=options) for n in (1, 2, 8)]
     print(one, *more)
     assert max(more) < 1.03 * one

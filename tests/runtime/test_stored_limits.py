@@ -22,6 +22,7 @@ pytestmark = pytest.mark.anyio
 
 WEEK = Limits().keys_kept_us
 LONG = 13 * WEEK
+BEACON_US = 250_000
 on_both_logs = pytest.mark.parametrize("shared_log", [False, True])
 
 
@@ -31,7 +32,8 @@ def anyio_backend():
 
 
 def config(**limits):
-    return evolve(quick(), limits=evolve(quick().limits, **limits))
+    timing = evolve(quick().timing, beacon_us=BEACON_US)
+    return evolve(quick(), timing=timing, limits=evolve(quick().limits, **limits))
 
 
 @asynccontextmanager
@@ -49,7 +51,7 @@ async def restart(cluster, servers, **limits):
     cluster._config = config(**limits)
     for server in servers:
         await cluster.restart(server)
-    await anyio.sleep(3 * quick().timing.beacon_us / 1e6 + 1)  # Relays discover each other.
+    await anyio.sleep(3 * BEACON_US / 1e6 + 1)  # Relays discover each other.
 
 
 async def kept_us(cluster, client):

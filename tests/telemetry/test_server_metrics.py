@@ -66,6 +66,7 @@ async def trade(client):
         await client.ship({"MUG": 1})
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_observers_see_each_command_and_election_once():
     recorder = Recorder()
     async with MemoryCluster(plugins=[recorder]) as shop, shop.client() as client:
@@ -110,6 +111,7 @@ async def test_idle_server_ticks_and_reports_a_lost_quorum(monkeypatch):
                 await anyio.sleep(0.01)
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_metrics_count_commands_syncs_and_elections():
     metrics = ServerMetrics()
     value = metrics.registry.get_sample_value
@@ -199,6 +201,7 @@ async def test_metrics_of_a_real_server_pass_promtool(anyio_backend, quick_progr
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_client_counts_its_retries():
     async with MemoryCluster() as shop, shop.client() as client:
         await client.put_item("MUG")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
@@ -26,6 +27,7 @@ def plan_with(*faults: Fault, **changes: object) -> Plan:
     return calm_plan(*faults, duration_us=1_500 * MS, **changes)
 
 
+@cache
 def record(plan: Plan) -> Recording:
     recording = Recording()
     assert simulate(8, plan=plan, recording=recording).failure == ""

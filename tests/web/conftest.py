@@ -1,17 +1,26 @@
-"""Fixture for the HTTP interface of a three-server in-memory cluster."""
+"""Fixtures for the HTTP interface of an in-memory cluster."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 import pytest
 from asgi_caller import Caller
 
+from distinv.testing.cluster import MemoryCluster
 from distinv.web import make_app
 
-if TYPE_CHECKING:
-    from distinv.testing.cluster import MemoryCluster
+
+@pytest.fixture
+def server_count() -> int:
+    """The size of the cluster. A test that needs followers overrides it with a parameter."""
+    return 1
+
+
+@pytest.fixture
+async def distinv_cluster(server_count: int) -> AsyncIterator[MemoryCluster]:
+    async with MemoryCluster(server_count) as cluster:
+        yield cluster
 
 
 @pytest.fixture

@@ -66,8 +66,8 @@ class Shop:
 
 
 @pytest.fixture
-async def shop():
-    async with MemoryCluster(key=KEY) as cluster, cluster.client() as client:
+async def shop(server_count):
+    async with MemoryCluster(server_count, key=KEY) as cluster, cluster.client() as client:
         await client.put_item("MUG", name="Blue mug", attributes={"ean": "0036000291452"})
         await client.put_item("FLOUR", name="Flour", unit="kg", scale=3)
         await client.receive({"MUG": 5})
@@ -121,6 +121,7 @@ async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
 
 
 @both_loops
+@pytest.mark.parametrize("server_count", [3])
 async def test_form_keeps_its_key_after_a_timeout(shop):
     shop.cluster.cut(*await shop.cluster.followers())
     lost = await shop.post(MUG, action="receive", quantity="3", key="a")

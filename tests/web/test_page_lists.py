@@ -105,6 +105,7 @@ async def test_location_filter_follows_the_stock(shop):
     assert keys(await shop.text("/?location=nowhere")) == []
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_server_with_a_damaged_store_is_shown(shop):
     repair = (await shop.cluster.followers())[0].cluster._engine.repair
     repair._fetch_at = 1 << 62
@@ -113,6 +114,7 @@ async def test_server_with_a_damaged_store_is_shown(shop):
     assert (await shop.text("/")).count("Data needs repair") == 1
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_servers_take_one_line_until_one_fails(shop):
     html = await shop.text("/")
     assert "3 of 3 running" in html
@@ -286,6 +288,7 @@ async def test_long_search_stops_and_can_be_continued(shop, monkeypatch):
     assert link(html, "next") == "/ui/history?location=main&after=95-0"
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_lists_return_after_an_outage(shop):
     shop.cluster.cut(*await shop.cluster.followers())
     await anyio.sleep(5)

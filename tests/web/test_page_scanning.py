@@ -140,6 +140,7 @@ async def test_shortage_names_every_line_and_keeps_them(shop):
     assert "Booked: −1." in (await rejected.send("book")).text
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_list_that_changes_after_a_lost_response_is_not_booked_twice(shop):
     screen = await (await visit(shop)).scan("MUG")
     shop.cluster.cut(*await shop.cluster.followers())
@@ -272,6 +273,7 @@ async def test_undo_names_the_goods_that_are_gone(shop):
     assert 'data-url=""' in rejected.html, "a poll would replace the explanation"
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_undo_can_be_sent_again_after_an_outage(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
     shop.cluster.cut(*await shop.cluster.followers())

@@ -90,7 +90,7 @@ class Browser:
 
 @pytest.fixture
 async def cluster():
-    async with MemoryCluster(key=KEY) as cluster:
+    async with MemoryCluster(1, key=KEY) as cluster:
         yield cluster
 
 

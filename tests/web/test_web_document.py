@@ -32,6 +32,7 @@ def check(value, schema):
     Draft202012Validator({**schema, "components": {"schemas": closed}}).validate(value)
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_every_response_has_only_documented_fields_and_headers(call):
     for operation, path, value in every_request():
         if operation.media == "application/json" and not path.startswith("/cluster/"):
@@ -79,6 +80,7 @@ async def test_subclass_of_an_error_keeps_its_details():
     assert problem_of(SoldOut("a")).body["shortages"] == []
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_ids_have_string_forms_that_are_accepted_as_input(call, distinv_cluster):
     status = (await call("GET", "/cluster")).json
     assert status["cluster_id_str"] == str(status["cluster_id"])
@@ -92,6 +94,7 @@ async def test_ids_have_string_forms_that_are_accepted_as_input(call, distinv_cl
         assert (await call("POST", "/cluster/promote", {"server": unknown})).status in (400, 404)
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_switch_route_changes_the_election(call):
     assert (await call("POST", "/cluster/switch", {"election": "ring"})).status == 204
     assert (await call("GET", "/cluster")).json["election"] == "ring"

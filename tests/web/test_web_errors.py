@@ -142,7 +142,7 @@ def bearer(key: bytes, name: str, may: str) -> str:
 async def test_bearer_credential_has_its_usual_rights(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     key = new_key()
-    async with MemoryCluster(key=key) as cluster, cluster.client("web", key=key) as client:
+    async with MemoryCluster(1, key=key) as cluster, cluster.client("web", key=key) as client:
         made = make_app(
             client,
             open_client=lambda credential: cluster.client(None, key=credential),

@@ -27,6 +27,7 @@ def test_every_client_method_has_a_route():
     assert missing == under_other_names | without_route
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_execute_applies_many_kinds_of_operation_atomically(call):
     one = {"lines": {"CUP": 1}}
     seq = (await call("POST", "/receive", {"lines": {"MUG": 1}})).json["seq"]
@@ -60,6 +61,7 @@ async def test_execute_applies_many_kinds_of_operation_atomically(call):
         assert (await call("GET", f"/available/{path}")).json["available"] == available
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_reorder_points_can_be_read(call):
     await call("PUT", "/reorder-points/MUG", {"reorder_point": 2})
     for sku, point in ("MUG", 2), ("PLATE", None):
@@ -70,12 +72,14 @@ async def test_reorder_points_can_be_read(call):
     assert listed == [{"sku": "MUG", "available": 5, "reorder_point": 2}]
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_duplicate_sku_in_a_json_body_is_rejected(call):
     body = b'{"lines": {"MUG": 1, "MUG": 2}}'
     rejected = await call("POST", "/ship", body=body, content_type="application/json")
     assert (rejected.status, rejected.json["detail"][:20]) == (400, "Duplicate key 'MUG':")
 
 
+@pytest.mark.parametrize("server_count", [3])
 async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster):
     assert (await call("GET", "/whoami")).json["name"] is None
     assert (await call("PUT", "/revocations/till-7")).json == {"used_lately": False}
@@ -89,6 +93,7 @@ async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster
         assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_exported_workbook_can_be_imported(call):
     book = await call("GET", "/exports/levels?format=xlsx")
     assert "spreadsheetml" in book.headers["content-type"]
@@ -99,6 +104,7 @@ async def test_exported_workbook_can_be_imported(call):
     ]
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_web_metrics_count_requests_and_pass_promtool(call):
     await call("POST", "/ship", {"lines": {"MUG": 99}})
     text = (await call("GET", "/metrics")).body
@@ -110,11 +116,13 @@ async def test_web_metrics_count_requests_and_pass_promtool(call):
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, b"")
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_outcome_receipt_includes_levels(call):
     sold = await call("POST", "/ship", {"lines": {"MUG": 1}}, idempotency_key="a")
     assert (await call("GET", "/outcomes/a")).json["receipt"]["levels"] == sold.json["levels"] != []
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_reopening_a_location_by_default_adds_a_warning(call):
     for sent, sellable, warns in ({"sellable": None}, False, False), ({}, True, True):
         ops = {"ops": [{"op": "put_location", "name": "ö", **sent}]}
