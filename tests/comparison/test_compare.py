@@ -140,6 +140,7 @@ def test_missing_dependency_message_says_how_to_install_it() -> None:
 
 
 @pytest.mark.parametrize("late", [False, True])
+@pytest.mark.sweep
 def test_echo_baseline_responds(
     tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -139,7 +139,8 @@ def test_fewer_than_twice_the_expected_servers_never_form_two_clusters(block: in
         assert len(settled(run_with_faults(seed, conditions)).bootstrapped) == 1, f"seed {seed}"
 
 
-@pytest.mark.parametrize("expect", sweep(["none", "some"], default=1))
+@pytest.mark.parametrize("expect", ["none", "some"])
+@pytest.mark.sweep
 def test_every_server_joins_a_cluster_if_the_expected_count_is_too_low(expect: str) -> None:
     """Partitioned servers may form separate clusters, but each cluster must be valid."""
     clusters: Counter[int] = Counter()

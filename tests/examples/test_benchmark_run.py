@@ -53,6 +53,7 @@ def run(run_main: Run) -> Run:
     return partial(run_main, benchmarks, "--rounds", 1)
 
 
+@pytest.mark.sweep
 def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
     found = run(
         *("updates", "reads", "memory", "--seconds", "0.1", "--callers", "4", "--levels", "1000"),

@@ -82,6 +82,7 @@ def run_example(
     return run_and_check
 
 
+@pytest.mark.sweep
 def test_flash_sale(run_example: RunExample) -> None:
     report = run_example(
         *(flash_sale, "--terminals", 10, "--units", 5, "--loss", 0.2, "--backend", "trio")

@@ -208,6 +208,7 @@ def test_same_seed_gives_same_inputs_and_outcomes(name: str) -> None:
         ("follower", inbox._SNAPSHOT_MESSAGES, {"takers", "snapshot bytes"}),
     ],
 )
+@pytest.mark.sweep
 def test_fuzzed_messages_from_a_trusted_peer_change_the_server_state(
     role: str, theme: tuple[type, ...], tables: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

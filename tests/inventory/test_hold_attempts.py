@@ -136,13 +136,8 @@ def store():
     assert not OPEN_ATTEMPTS
 
 
-@pytest.mark.parametrize(
-    ("commit", "clients", "protocol"),
-    [
-        pytest.param(*case, marks=() if case == ("same-key", 2, 4) else pytest.mark.sweep)
-        for case in product(COMMITS, (1, 2), (3, 4))
-    ],
-)
+@pytest.mark.sweep
+@pytest.mark.parametrize(("commit", "clients", "protocol"), [*product(COMMITS, (1, 2), (3, 4))])
 def test_no_schedule_releases_what_the_other_attempt_relies_on(store, commit, clients, protocol):
     shops = [Stepped(store, protocol) for _ in range(clients)]
     schedules, endings = [[]], set()

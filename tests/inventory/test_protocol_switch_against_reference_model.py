@@ -18,11 +18,11 @@ from distinv.wire.shared_limits import encode_limits
 
 
 @pytest.mark.parametrize("protocols", [(1, 2, 3, 4), (4, 4, 4)], ids=["upgraded", "new"])
-@pytest.mark.parametrize("first", sweep(range(0, 160, 20), default=1))
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
 def test_store_matches_reference_model_across_protocol_switches(
     first: int, protocols: tuple[int, ...]
 ) -> None:
-    for seed in range(first, first + 20):
+    for seed in range(first, first + 5):
         work, log = Workload(Random(seed)), Log(limits=LIMITS)
         model, number = work.model, 0
         log.set_voters()

@@ -19,9 +19,7 @@ _NEWER = re.compile(
     r"UPDATE \w+ SET [^;]* FROM|IS (NOT )?DISTINCT FROM|NULLS (FIRST|LAST)|unixepoch\()|->>"
 )
 """SQL features that require SQLite 3.27 or later."""
-_SQL = re.compile(
-    r"SELECT|INSERT|REPLACE|UPDATE|DELETE|CREATE|ALTER|WHERE|[dD]atabase|sqlite"
-)
+_SQL = re.compile(r"SELECT|INSERT|REPLACE|UPDATE|DELETE|CREATE|ALTER|WHERE|[dD]atabase|sqlite")
 """Parsing is slow, so files without any of these words are skipped."""
 
 

@@ -14,6 +14,7 @@ import anyio
 import anyio.to_thread
 import pytest
 from cluster_kit import DEADLINE_S, MemoryCluster, real_time, running
+from sweeps import sweep
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
@@ -166,7 +167,9 @@ async def assert_server_does_not_start(shop: MemoryCluster, node: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "error", [Stop(), OSError(errno.EIO, "Input/output error")], ids=["crash", "refusal"]
+    "error",
+    sweep([Stop(), OSError(errno.EIO, "Input/output error")], default=1),
+    ids=["crash", "refusal"],
 )
 async def test_recovery_resumes_after_interruption_at_any_step(
     error: BaseException, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
+from sweeps import sweep
 
 from distinv import ConfigError, DistinvError, InventoryStore, UnknownReservation, calls
 from distinv._util.progress import reporting_to
@@ -72,7 +73,7 @@ def restored(backup: Path, until: Any, **options: Any) -> Any:
     return info
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sweep([3, 0, 1, 2], default=1))
 def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: Path) -> None:
     random = Random(seed)
     first, last = [(3, 3), (1, 1), (2, 2), (2, 3)][seed % 4]

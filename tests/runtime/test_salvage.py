@@ -168,6 +168,7 @@ def test_calls_that_need_lost_history_are_refused(shop, path, new, tmp_path):
     )
 
 
+@pytest.mark.sweep
 def test_salvaged_store_can_be_archived_and_salvaged_again(path, new, tmp_path):
     tamper(path, LOSE_BLOCK)
     salvage(path, new)

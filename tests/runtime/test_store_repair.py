@@ -220,6 +220,7 @@ async def test_sole_server_keeps_an_unreadable_store_and_advises_salvage(tmp_pat
 
 
 @real_time
+@pytest.mark.sweep
 async def test_no_call_fails_while_a_real_leader_repairs_its_store(tmp_path, quick_program):
     sold = 0
 

@@ -25,9 +25,9 @@ def set_limits(servers: list[NewServer], **limits: int) -> None:
         server.config = evolve(server.config, limits=evolve(server.config.limits, **limits))
 
 
-@pytest.mark.parametrize("first_seed", sweep(range(10, 110, 10), default=1))
+@pytest.mark.parametrize("first_seed", sweep(range(10, 110, 2), default=1))
 def test_servers_that_reach_each_other_form_one_cluster(first_seed: int) -> None:
-    assert main(["10", str(first_seed)]) == 0
+    assert main(["2", str(first_seed)]) == 0
 
 
 @pytest.mark.parametrize("expect", [2, 3, 4, 6])
@@ -81,8 +81,9 @@ def test_servers_added_together_join_the_existing_cluster(
     network.finish(servers)
 
 
-@pytest.mark.parametrize("down_ms", sweep([10, 4_000], default=1))
-@pytest.mark.parametrize("victims", sweep([[0], [1], [3], [0, 1, 2, 3]], default=1))
+@pytest.mark.parametrize("down_ms", [10, 4_000])
+@pytest.mark.parametrize("victims", [[0], [1], [3], [0, 1, 2, 3]])
+@pytest.mark.sweep
 def test_bootstrap_survives_a_restart_at_every_step(victims: list[int], down_ms: int) -> None:
     """The victims are the proposer, another voter, a founder without a vote, or all servers."""
     for elapsed_us in range(0, 600, 50):  # A datagram takes 50 µs, and a sync 100 µs.

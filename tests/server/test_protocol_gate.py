@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from sweeps import sweep
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
@@ -274,7 +275,7 @@ def test_old_operation_does_not_enable_a_protocol_that_an_expected_learner_may_l
 
 
 @pytest.mark.parametrize("new_leader", [False, True])
-@pytest.mark.parametrize("last_reported", [NEWEST - 1, NEWEST])
+@pytest.mark.parametrize("last_reported", sweep([NEWEST - 1, NEWEST], default=1))
 def test_learner_that_is_gone_does_not_keep_the_old_protocol(
     last_reported: int, new_leader: bool
 ) -> None:

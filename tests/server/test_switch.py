@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 
 import pytest
 from attrs import evolve
+from sweeps import sweep
 from virtual_cluster import MS, Till, VirtualCluster, status
 
 from distinv.api import calls
@@ -436,7 +437,7 @@ def test_entry_that_the_old_multicast_loses_is_resent_at_once(first: str) -> Non
     )
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), default=1))
 def test_switches_under_load_loss_and_crashes_fail_no_call(seed: int) -> None:
     cluster, random = new_cluster(4, seed=seed), Random(seed)
     cluster.faults = Faults(loss_percent=3, duplicate_percent=3, delay_us=(100, 2_000))

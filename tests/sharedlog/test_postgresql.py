@@ -289,6 +289,7 @@ async def test_reading_blobs_fails_if_the_primary_has_lost_its_standbys(empty, c
 
 
 @pytest.mark.skipif(not is_installed("postgresql"), reason="postgresql is not installed")
+@pytest.mark.sweep
 async def test_only_replicated_records_are_delivered(monkeypatch):
     async def append_fails():
         with pytest.raises(LogUnavailable, match="was cancelled"):

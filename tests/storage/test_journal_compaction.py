@@ -20,6 +20,7 @@ from storage_kit import (
     reopened,
     segment_names,
 )
+from sweeps import sweep
 
 from distinv.entry import ORIGIN, Ballot, Entry, Position, make_entry
 from distinv.errors import CorruptLog, StorageError
@@ -300,7 +301,7 @@ def torn(path: Path, files: CrashingFiles, records: list[Record]) -> None:
     storage.close()
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), default=2))
 def test_recovery_survives_crash_between_segment_removals(seed: int, tmp_path: Path) -> None:
     """The recovered state is the same however many obsolete segments remain."""
     model, files = RandomLog(seed), KeepingFiles()

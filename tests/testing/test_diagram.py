@@ -9,6 +9,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 from small_plans import MS, calm_plan
+from sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -47,7 +48,7 @@ def crash() -> Recording:
     return record(plan_with(Crash(700 * MS, "leader", 300 * MS)))
 
 
-@pytest.mark.parametrize("seed", [5, 9])
+@pytest.mark.parametrize("seed", sweep([5, 9], default=1))
 def test_recording_does_not_change_a_run(seed: int) -> None:
     assert simulate(seed, recording=Recording()) == simulate(seed)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from distinv.multicast.api import MulticastContext
 from distinv.multicast.group import GroupMulticast
 from distinv.testing.simulator.cluster.settings import LATER_SEEDS
@@ -37,6 +39,7 @@ class Brittle(GroupMulticast):
         return self._perhaps("on_acknowledged", super().on_acknowledged(*arguments))
 
 
+@pytest.mark.sweep
 def test_cluster_stays_safe_and_live_when_the_multicast_raises() -> None:
     failures: list[str] = []
     for seed in range(LATER_SEEDS, LATER_SEEDS + 30):

@@ -294,6 +294,7 @@ def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str
     )
 
 
+@pytest.mark.sweep
 def test_fixture_examples_in_the_manual_pass(tmp_path: Path) -> None:
     """Run the application examples. The examples of the plugin suites are tested elsewhere."""
     blocks = re.findall(r"^```python\n(.*?)^```$", DOCUMENT.read_text("utf-8"), re.M | re.S)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
+from sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -50,7 +51,7 @@ def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
         assert outcome.commands > 0
 
 
-@pytest.mark.parametrize("bug", EXPOSED_BY)
+@pytest.mark.parametrize("bug", sweep(EXPOSED_BY, default=2))
 def test_schedule_exposes_its_injected_bug(bug: str) -> None:
     assert first_failing(bug, EXPOSED_BY[bug], "safety", "liveness") is not None
 
@@ -246,6 +247,7 @@ def test_schedule_accepts_a_modified_plan() -> None:
 
 
 @pytest.mark.parametrize("name", ["clock-ten-years-ahead", "removed-while-one-is-down"])
+@pytest.mark.sweep
 def test_schedule_passes_with_one_second_syncs(name: str) -> None:
     """With such disks an election can take over 10 s, which must not count as a failure.
 

@@ -3,6 +3,7 @@
 import pytest
 from attrs import evolve
 from small_plans import MS, calm_plan
+from sweeps import sweep
 
 from distinv.errors import LogUnavailable
 from distinv.sharedlog import records, relay
@@ -94,7 +95,7 @@ def test_shared_log_simulation_is_deterministic():
     assert run(1, plan).digest == run(1, plan).digest != run(2, plan).digest
 
 
-@pytest.mark.parametrize("bug", SHARED_LOG_BUGS)
+@pytest.mark.parametrize("bug", sweep(SHARED_LOG_BUGS, default=1))
 def test_simulator_detects_injected_shared_log_bug(bug):
     with SHARED_LOG_BUGS[bug]():
         seed = next(

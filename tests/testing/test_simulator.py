@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 from small_plans import MS, SPLIT, calm_plan
+from sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -165,7 +166,8 @@ def test_different_seeds_produce_different_runs() -> None:
 
 
 @pytest.mark.parametrize(
-    "bug", [bug for bug in INJECTED_BUGS if bug not in EXPOSED_BY | SHARED_LOG_BUGS]
+    "bug",
+    sweep([bug for bug in INJECTED_BUGS if bug not in EXPOSED_BY | SHARED_LOG_BUGS], default=3),
 )
 def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
@@ -181,6 +183,7 @@ def test_random_plans_detect_injected_bug(bug: str) -> None:
         assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
 
 
+@pytest.mark.sweep
 def test_shrinker_removes_irrelevant_faults() -> None:
     whole = evolve(SPLIT, faults=(*SPLIT.faults, Crash(60_000 * MS, "leader", MS)), cancel=0.02)
     seed = first_found(CANARY).seed
@@ -253,6 +256,7 @@ def test_generated_plan_settings_are_within_their_bounds() -> None:
 
 
 @pytest.mark.parametrize("name", BOUNDS)
+@pytest.mark.sweep
 def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
     plan = calm_plan(events=2_000)
     for value in set(BOUNDS[name]) - {getattr(plan, name)}:  # Other tests run the calm plan.
@@ -280,6 +284,7 @@ def test_invalid_seed_is_rejected(arguments: list[str], capsys: pytest.CaptureFi
 # --- fault injection ------------------------------------------------------------------------------
 
 
+@pytest.mark.sweep
 def test_random_plans_pass_and_inject_every_kind_of_fault() -> None:
     """Repeatedly run the plan that has the most fault kinds not yet injected."""
     plans = {seed: draw_plan(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 300)}
@@ -317,6 +322,7 @@ def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     assert kinds == set(KINDS) - {"Move", "Ahead", "Damage", "Revoke", "ChangeKey", "Switch"}
 
 
+@pytest.mark.sweep
 def test_cluster_makes_progress_with_one_second_syncs() -> None:
     for seed in (LATER_SEEDS, LATER_SEEDS + 1):
         outcome = simulate(seed, plan=draw_plan(seed).with_slow_disks(1_000 * MS))
@@ -348,6 +354,7 @@ def test_campaign_counts_injected_faults(
     assert report["range"] == "8:11"
 
 
+@pytest.mark.sweep
 def test_late_servers_join_instead_of_bootstrapping() -> None:
     """Otherwise two groups of uninitialized servers could each bootstrap a cluster."""
     born = 0
