@@ -20,6 +20,10 @@ def _options(text: str | None) -> Sequence[str]:
     return () if text is None else tuple([heading_of(each) for each in text.split("|")])
 
 
+def _markers(texts: Sequence[str]) -> Sequence[Sequence[str]]:
+    return [_options(text) for text in texts]
+
+
 def _columns(columns: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
     return {column: _options(text) for column, text in columns.items()}
 
@@ -30,7 +34,7 @@ class System:
 
     name: str
     """Name of the format as shown to the user, such as "a Magento stock source export"."""
-    markers: Sequence[Sequence[str]] = field(converter=lambda texts: [*map(_options, texts)])
+    markers: Sequence[Sequence[str]] = field(converter=_markers)
     """Headings that identify the format, along with its SKU column. Each has alternatives."""
     columns: Mapping[str, Sequence[str]] = field(converter=_columns)
     """Candidate headings for each column. The first non-empty cell is used.
