@@ -1,6 +1,7 @@
 """A level is its latest valid count plus the later movements, or the call is rejected."""
 
 from datetime import timedelta
+from itertools import permutations, product
 
 import pytest
 from inventory_kit import Clock, Log, outcome
@@ -228,6 +229,39 @@ def test_movement_between_two_counts_of_one_command_is_not_lost(shop, count):
     undo = shop.reverse(seq).seq
     with pytest.raises(Rejected, match="ambiguous"):
         shop.reverse(undo)
+
+
+@pytest.mark.parametrize("is_back_dated", [False, True])
+def test_later_of_two_counts_in_one_command_wins_in_any_order_of_applying(shop, is_back_dated):
+    for kinds, order in product(product(["sheet", "set"], repeat=2), permutations([5, 7, 99])):
+        at, steps, sheets = shop.moment() if is_back_dated else None, [], {}
+        for kind, units in zip(kinds, [5, 7], strict=True):
+            if kind == "sheet":
+                sheets[units] = shop.open_count()
+                steps.append(calls.record_count(sheets[units], {"MUG": units}))
+            else:
+                steps.append(calls.set_on_hand("MUG", units, force=True, reason="count"))
+        shop.execute(steps, occurred_at=at)
+        shop.reverse(shop.receive({"MUG": 1}))
+        sheets[99] = shop.open_count()
+        shop.record_count(sheets[99], {"MUG": 99})
+        applied = {units: shop.apply_count(sheets[units]) for units in order if units in sheets}
+        shop.reverse(applied[99])
+        assert shop.mugs == 7, (kinds, order)
+        if 7 in applied:
+            shop.reverse(applied[7])
+            assert shop.mugs == 5, (kinds, order)
+
+
+def test_partial_reversal_of_counts_at_one_instant_matters_only_for_the_later_one(shop):
+    first, second = [calls.set_on_hand("MUG", n, force=True, reason="count") for n in (30, 40)]
+    sheet = shop.open_count()
+    both = shop.execute([first, second, calls.record_count(sheet, {"MUG": 50})])
+    shop.reverse(both, {"MUG": 1})
+    assert shop.mugs == 39
+    shop.apply_count(sheet)
+    shop.reverse(both, {"MUG": 1})
+    assert shop.mugs == 50
 
 
 def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):

@@ -59,7 +59,7 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
             if count := event.count:
                 (withdrawn.add if event.overwrites < 0 else withdrawn.discard)(count)
                 if is_valid.setdefault(count.applied_seq, event.overwrites > 0):
-                    latest = count if not latest or count[:3] > latest[:3] else latest
+                    latest = count if not latest or count[:4] > latest[:4] else latest
             elif event.overwrites < 0:
                 undone.append(event)
         base = last and count_of(last)
@@ -67,7 +67,7 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
         if is_current and (undone or withdrawn):
             timeline.charge(len(undone) + len(withdrawn))
             is_current = _is_reliable(base, withdrawn, undone, key)
-        if is_current and (not latest or (base and base[:3] > latest[:3])):
+        if is_current and (not latest or (base and base[:4] > latest[:4])):
             break
         if latest and timeline.is_before(seq, latest):
             base, on_hand, last = latest, latest.quantity, mark_of(latest)
@@ -100,7 +100,7 @@ def _is_reliable(base: Count | None, withdrawn: set[Count], undone: list[Event],
     """
     if not base:
         return not withdrawn
-    return all(each[:3] <= base[:3] for each in withdrawn) and all(
+    return all(each[:4] <= base[:4] for each in withdrawn) and all(
         each.moments[0].seq > base.applied_seq for each in movements_after(base, undone, key)
     )
 
@@ -130,11 +130,11 @@ def movements_after(count: Count | None, events: Iterable[Event], key: Key) -> l
 
 
 def count_of(last: LastCount) -> Count:
-    return Count(last.time_us, last.seq, last.applied_seq)
+    return Count(last.time_us, last.seq, last.step, last.applied_seq)
 
 
 def mark_of(count: Count) -> LastCount:
-    return LastCount(count.seq, count.time_us, count.applied_seq)
+    return LastCount(count.seq, count.time_us, count.applied_seq, 0, count.step)
 
 
 def variance(transaction: Transaction, cell: LevelCell, count: Count) -> int | None:
@@ -150,7 +150,7 @@ def variance(transaction: Transaction, cell: LevelCell, count: Count) -> int | N
 def compared(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> CountLineRow:
     """Compare a stocktake line with the stock at its time."""
     delta = variance(
-        transaction, cell, Count(line.time_us, line.seq, transaction.seq, line.counted)
+        transaction, cell, Count.of_line(line, transaction.seq)
     )
     if delta is None:
         return replace(line, superseded=True)
@@ -184,7 +184,7 @@ def update_open_lines(transaction: Transaction, changes: Mapping[LevelCell, Chan
     """Restore the invariant for open stocktakes, after the changes have been recorded."""
 
     def revise(cell: LevelCell, line: CountLineRow) -> CountLineRow:
-        change, count = changes[cell], Count(line.time_us, line.seq, 0)
+        change, count = changes[cell], Count.of_line(line, 0)
         if change.last and count < count_of(change.last):
             return replace(line, superseded=True)
         if line.superseded:

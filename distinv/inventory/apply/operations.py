@@ -109,7 +109,8 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
 
 def _count(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> None:
     time_us = count_time(transaction, operation.about)
-    count = Count(time_us, transaction.seq, transaction.seq, operation.quantity)
+    step = len(transaction.effects) + 1
+    count = Count(time_us, transaction.seq, step, transaction.seq, operation.quantity)
     delta = counting.variance(transaction, cell, count)
     change = counting.counted(transaction, cell, count, delta)
     check_available([(cell, -change.delta)])

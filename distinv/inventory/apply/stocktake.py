@@ -23,7 +23,7 @@ from distinv.inventory.apply.transaction import (
     shortage_rejection,
     shortages,
 )
-from distinv.inventory.apply.units import BY_RULE, check_counted_unit, measure_of
+from distinv.inventory.apply.units import check_counted_unit, has_same_unit, measure_of, step_of, with_step
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
     AddToCount,
@@ -89,7 +89,7 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
             measure = measure_of(transaction, cell.item)
             new = CountLineRow(sku, quantity, cell.on_hand, measure, *moment)
             if transaction.protocol >= Since.ONE_COUNT_RULE:
-                new = replace(new, measure=measure | BY_RULE)
+                new = replace(new, measure=with_step(measure, len(transaction.effects) + 1))
                 lines[sku] = counting.compared(transaction, cell, new)
             else:
                 lines[sku] = replace(new, superseded=timing.is_counted(cell))
@@ -187,7 +187,7 @@ applies(ApplyCountIfUnchanged)(_apply_count)
 
 def _with_old_lines_revised(transaction: Transaction, row: CountRow) -> CountRow:
     """Compare the back-dated and superseded lines of protocol 3, which ignored their times."""
-    old, revised = [line for line in row.lines if not line.measure & BY_RULE], {}
+    old, revised = [line for line in row.lines if not step_of(line)], {}
     for cell, line in _comparable(transaction, row.location, old):
         entered = None if line.superseded else Timeline.of(transaction).booking(line.seq)
         is_right = entered and entered.record.time_us == line.time_us
@@ -208,13 +208,13 @@ def _comparable(
     for line in lines if tables.find_location(location) else ():
         if line.seq and (item := tables.find_item(line.sku)):
             last = tables.last_counts.get((line.sku, location))
-            is_tied = last and (line.time_us, line.seq) == (last.time_us, last.seq)
-            if not is_tied and line.measure & ~BY_RULE == measure_of(transaction, item):
+            is_tied = last and Count.of_line(line, 0)[:3] == counting.count_of(last)[:3]
+            if not is_tied and has_same_unit(transaction, line, item):
                 yield tables.level(line.sku, location), line
 
 
 def _change_of(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> counting.Change:
-    count = Count(line.time_us, line.seq, transaction.seq, line.counted)
+    count = Count.of_line(line, transaction.seq)
     delta = None if line.superseded else line.counted - line.expected
     return counting.counted(transaction, cell, count, delta)
 

@@ -17,6 +17,7 @@ import msgspec
 
 from distinv.inventory.apply.late import key_of, late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
+from distinv.inventory.apply.units import step_of
 from distinv.inventory.protocol.commands import Kind, NeverLate
 from distinv.inventory.protocol.history import (
     LATE_KINDS,
@@ -54,10 +55,12 @@ class Moment(msgspec.Struct, frozen=True, gc=False):
     seq: int
     is_late: bool
     """Whether a count that was entered earlier can contain the event."""
+    step: int = NEVER
+    """For the moment of a count, its `Count.step`."""
 
     def is_in(self, count: Count) -> bool:
         """Return whether a count contains the event. Equal times go by the order of entry."""
-        if self.seq < count.seq:
+        if self.seq < count.seq or (self.seq == count.seq and self.step < count.step):
             return self.time_us <= count.time_us
         return self.is_late and self.time_us < count.time_us
 
@@ -67,8 +70,14 @@ class Count(NamedTuple):
 
     time_us: int
     seq: int
+    step: int
+    """The position of the count's effect in the command at `seq`, from 1. 0 before protocol 4."""
     applied_seq: int
     quantity: int = 0
+
+    @classmethod
+    def of_line(cls, line: CountLineRow, applied_seq: int) -> Count:
+        return cls(line.time_us, line.seq, step_of(line), applied_seq, line.counted)
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
@@ -246,7 +255,10 @@ class Timeline:
         if not (rest := delta + sum([each.delta for each in events])):
             return whole[::-1]
         self.charge(sum([len(each.moments) for each in events]))
-        moments = tuple(dict.fromkeys([moment for each in events for moment in each.moments]))
+        # Of several counts at one instant, a part can only mean the one that prevailed.
+        last = {each[:2]: each.step for each in sorted([each.count for each in events if each.count])}
+        meant = [each for each in events if not each.count or each.count.step == last[each.count[:2]]]
+        moments = tuple(dict.fromkeys([moment for each in meant for moment in each.moments]))
         if is_last and any(each.count for each in events):
             return [*whole[::-1], Event(rest, moments)]
         return [Event(delta, moments)]
@@ -262,8 +274,9 @@ class Timeline:
             if isinstance(effect.subject, (Reversed, PartlyReversed)):
                 yield from self._reversal(effect, effect.subject.seq, line.at, moments, depth)
             elif effect.kind in _OVERWRITING:
-                count = self._count(record, effect, line.at)
-                yield Event(delta, (Moment(*count[:2], True),) if count else moments, 1, count)
+                if count := self._count(record, line):
+                    moments = (Moment(count.time_us, count.seq, True, count.step),)
+                yield Event(delta, moments, 1, count)
             elif effect.kind != Kind.ALREADY_COUNTED:
                 yield Event(delta, moments)
 
@@ -291,13 +304,13 @@ class Timeline:
         is_last = isinstance(effect.subject, Reversed)
         return self.correction(original, key, line.delta, depth + 1, is_last=is_last)
 
-    def _count(self, record: Record, effect: Effect, at: int) -> Count | None:
+    def _count(self, record: Record, booked: Line) -> Count | None:
         """Return the physical count behind a line. Protocols 1 and 2 did not record any."""
-        subject, line = effect.subject, effect.lines[at]
+        subject, recounts, line = booked.effect.subject, booked.effect.recounts, booked.row
         if isinstance(subject, Counted):
-            recount = effect.recounts[at] if effect.recounts else None
-            quantity = recount.quantity if recount else line.on_hand
-            return Count(subject.time_us, record.seq, record.seq, quantity)
+            step = booked.number + 1 if recounts else 0
+            quantity = recounts[booked.at].quantity if recounts else line.on_hand
+            return Count(subject.time_us, record.seq, step, record.seq, quantity)
         if not isinstance(subject, CountRow):
             return None
         if subject.id not in self._stocktakes:
@@ -306,4 +319,4 @@ class Timeline:
             self._stocktakes[subject.id] = {each.sku: each for each in row.lines}
         if (found := self._stocktakes[subject.id].get(line.sku)) is None:
             raise OperationRejected(Reason.HISTORY_MISSING, line.sku, line.location)
-        return Count(found.time_us, found.seq, record.seq, found.counted) if found.seq else None
+        return Count.of_line(found, record.seq) if found.seq else None

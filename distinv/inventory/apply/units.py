@@ -21,8 +21,8 @@ from distinv.wire.versions import Since
 
 _SCALES = 256
 """Radix for packing the scale into the lowest byte of `CountLineRow.measure`."""
-BY_RULE = 1 << 41
-"""The bit of `CountLineRow.measure` that marks a line as recorded under protocol 4 or later."""
+_MEASURES = 1 << 41
+"""Radix for packing a line's step above its unit and scale, which protocol 4 does."""
 
 
 def converted_reorder_point(
@@ -79,9 +79,22 @@ def measure_of(transaction: Transaction, item: ItemCell) -> int:
     return item.scale + _SCALES * (1 + crc32(item.unit.encode()))
 
 
+def with_step(measure: int, step: int) -> int:
+    return measure + step * _MEASURES
+
+
+def step_of(line: CountLineRow) -> int:
+    """Return the `timeline.Count.step` of a line."""
+    return line.measure // _MEASURES
+
+
+def has_same_unit(transaction: Transaction, line: CountLineRow, item: ItemCell) -> bool:
+    return line.measure % _MEASURES == measure_of(transaction, item)
+
+
 def check_counted_unit(transaction: Transaction, line: CountLineRow, item: ItemCell) -> None:
     """Reject the stocktake if the line was counted in a different unit or scale."""
     if line.measure % _SCALES != item.scale:
         raise OperationRejected(Reason.SCALE_CHANGED, item.sku, detail=CurrentVersion(item.version))
-    if line.measure >= _SCALES and line.measure & ~BY_RULE != measure_of(transaction, item):
+    if line.measure >= _SCALES and not has_same_unit(transaction, line, item):
         raise OperationRejected(Reason.UNIT_CHANGED, item.sku, detail=CurrentVersion(item.version))

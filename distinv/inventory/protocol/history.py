@@ -111,6 +111,11 @@ class LastCount(NamedTuple):
     earlier_time_us: int = 0
     earlier_applied_seq: int = 0
 
+    @property
+    def step(self) -> int:
+        """The `timeline.Count.step`, which protocol 4 stores in place of the earlier time."""
+        return 0 if self.earlier_seq else self.earlier_time_us
+
     def after(self, before: LastCount | None) -> LastCount:
         """Return this count as the successor of another."""
         if before is None:

@@ -94,8 +94,8 @@ class CountLineRow(ArrayStruct, frozen=True):
     measure: int = 0
     """The item's scale at the time of counting, packed together with a checksum of its unit.
 
-    Protocol 3 added the checksum, and protocol 4 a flag. A separate field would have broken older
-    clients. See `apply.units`.
+    Protocol 3 added the checksum, and protocol 4 the line's step. A separate field would have
+    broken older clients. See `apply.units`.
     """
     seq: int = 0
     """Seq of the command that recorded the line, or 0 if that was before protocol 3."""

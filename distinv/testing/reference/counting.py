@@ -49,7 +49,8 @@ def count_moment(state: State) -> Moment:
     at = state.about["occurred_at"]
     if state.protocol >= Since.ONE_COUNT_RULE and state.about["late"] == "apply":
         at = None
-    return Moment(state.seq, state.time_us if at is None else min(at, state.time_us))
+    step = len(state.effects.operations) if state.protocol >= Since.ONE_COUNT_RULE else 0
+    return Moment(state.seq, state.time_us if at is None else min(at, state.time_us), step=step)
 
 
 def note_count(state: State, key: LevelKey) -> None:

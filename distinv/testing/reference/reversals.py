@@ -149,7 +149,9 @@ def _undoing(
         Event(-each.delta, each.instants, -each.overwrites, each.count, (link, *each.corrects))
         for each in events
     ]
-    instants = tuple({at for each in events for at in each.instants})
+    counts = [each.count for each in events if each.count]
+    outranked = [a for a in counts for b in counts if a[:2] == b[:2] and a.step < b.step]
+    instants = tuple({at for each in events if each.count not in outranked for at in each.instants})
     part = Event(delta, instants, corrects=(link, *[at for each in events for at in each.corrects]))
     if not (rest := delta + sum(each.delta for each in events)):
         return whole

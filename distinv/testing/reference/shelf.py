@@ -57,7 +57,7 @@ def _latest(events: Sequence[Event]) -> Count | None:
     reversed_seqs = _withdrawn(events)
     counts = [each.count for each in events if each.count and each.overwrites > 0]
     valid = [each for each in counts if each.applied_seq not in reversed_seqs]
-    return sorted(valid, key=lambda each: each[:3])[-1] if valid else None
+    return sorted(valid, key=lambda each: each[:4])[-1] if valid else None
 
 
 def _withdrawn(events: Sequence[Event]) -> set[int]:
@@ -70,7 +70,8 @@ def _seen(state: State, key: LevelKey, count: Count | None, event: Event) -> set
     if event.count or not count:
         return {bool(event.count)}
     return {
-        each[:3] < (*count[:2], step) and (each.is_late or each[1:3] < (count.seq, step))
+        (each[:3] < (*count[:2], step) and (each.is_late or each[1:3] < (count.seq, step)))
+        or (each[:2] == count[:2] and each.count_step < count.step)
         for each in event.instants
         for step in state.count_steps.get((key, count.seq), [-1])
     }
@@ -129,21 +130,22 @@ def _stands(state: State, key: LevelKey, count: Count | None, since: Sequence[Ev
     lost, latest = [each for each, sign in first_signs.items() if sign < 0], _latest(since)
     if not count:
         return not latest and not lost
-    if count.applied_seq in _withdrawn(since) or any(each[:3] > count[:3] for each in lost):
+    if count.applied_seq in _withdrawn(since) or any(each[:4] > count[:4] for each in lost):
         return False
     undone = _after(state, key, count, [each for each in since if each.overwrites < 0])
     was_hidden = any(each.instants[0].seq <= count.applied_seq for each in undone)
-    return not was_hidden and (not latest or latest[:3] < count[:3])
+    return not was_hidden and (not latest or latest[:4] < count[:4])
 
 
 def last_of(counts: AppliedCounts) -> Count | None:
     if not counts:
         return None
-    return Count(max(moment.time_us for _, moment in counts), counts[-1][1].seq, counts[-1][0])
+    applied_seq, last = counts[-1]
+    return Count(max(moment.time_us for _, moment in counts), last.seq, last.step, applied_seq)
 
 
 def _only(count: Count) -> AppliedCounts:
-    return ((count.applied_seq, Moment(count.seq, count.time_us)),)
+    return ((count.applied_seq, Moment(count.seq, count.time_us, step=count.step)),)
 
 
 def outcome(state: State, key: LevelKey, new: Sequence[Event]) -> Outcome:
@@ -160,7 +162,7 @@ def compared(state: State, key: LevelKey, line: Row, at: Moment) -> Row:
     if at[:2] == (state.seq, state.time_us):
         return count_line(key[0], line["counted"], state.level(key)["on_hand"])
     # A new count follows the earlier operations of its command.
-    count = Count(at.time_us, at.seq + (at.seq == state.seq), state.seq, line["counted"])
+    count = Count(at.time_us, at.seq + (at.seq == state.seq), at.step, state.seq, line["counted"])
     result = outcome(state, key, [Event(0, (), 1, count)])
     if result.is_overwritten or result.counts != _only(count):
         return superseded(line)
@@ -172,8 +174,8 @@ def applied(state: State, key: LevelKey, line: Row, at: Moment) -> Outcome:
     delta, counts = 0 if line["superseded"] else line["variance"], state.applied_counts.get(key, ())
     if not at.seq:
         return Outcome([Event(delta, (state.instant(),), 1)], delta, counts)
-    count, last = Count(at.time_us, at.seq, state.seq, line["counted"]), last_of(counts)
-    events = [Event(delta, (Instant(at.time_us, at.seq, inf, True),), 1, count)]
+    count, last = Count(at.time_us, at.seq, at.step, state.seq, line["counted"]), last_of(counts)
+    events = [Event(delta, (Instant(at.time_us, at.seq, inf, True, at.step),), 1, count)]
     if (
         state.protocol >= Since.ONE_COUNT_RULE
         and (units := on_shelf(state, key, events)) is not None
@@ -190,7 +192,7 @@ def settle(state: State, outcomes: Mapping[LevelKey, Outcome]) -> None:
     def revise(key: LevelKey, line: Row, at: Moment) -> Row:
         if key not in outcomes:
             return line
-        result, count = outcomes[key], Count(at.time_us, at.seq, 0)
+        result, count = outcomes[key], Count(at.time_us, at.seq, at.step, 0)
         if (last := last_of(result.counts)) and count < last:
             return superseded(line)
         if line["superseded"]:

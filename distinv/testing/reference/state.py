@@ -48,6 +48,8 @@ class Moment(NamedTuple):
     time_us: float = inf
     is_variance: bool = False
     """Whether this is when a stocktake was applied. It superseded the lines from before."""
+    step: int = 0
+    """The operation that entered a count, or 0 before protocol 4."""
 
     def precedes(self, other: Moment) -> bool:
         return self.is_variance or self.seq < other.seq or self.time_us < other.time_us
@@ -63,11 +65,13 @@ class Instant(NamedTuple):
     seq: float
     step: float
     is_late: bool = False
+    count_step: float = inf
 
 
 class Count(NamedTuple):
     time_us: float
     seq: float
+    step: int
     applied_seq: int
     quantity: int = 0
 

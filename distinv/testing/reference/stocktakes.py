@@ -193,7 +193,7 @@ def _comparable(state: State, count: Row, line: Row) -> bool:
     )
     if not at.seq or sku not in state.items or location not in state.locations:
         return False
-    is_tied = last and last[:2] == (at.time_us, at.seq)
+    is_tied = last and last[:3] == (at.time_us, at.seq, at.step)
     return not is_tied and state.counted_in[count["id"], sku] == state.unit(sku)
 
 
