@@ -15,12 +15,13 @@ import pytest
 from attrs import evolve
 from sweeps import sweep
 
-from distinv import ConfigError, DistinvError, InventoryStore, UnknownReservation, calls
+from distinv import ConfigError, DistinvError, InventoryStore, Rejected, UnknownReservation, calls
 from distinv._util.progress import reporting_to
+from distinv.api.calls import together
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import open_second
-from distinv.inventory.protocol.commands import Archive, Command
+from distinv.inventory.protocol.commands import Archive, Command, ReleaseIfHeld
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import datetime_of
@@ -106,6 +107,19 @@ def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: P
         assert contents(info.path) == expected
         assert info.seq < seq
         assert info.time_us <= time_us
+
+
+def test_reopened_order_does_not_pass_for_one_with_a_single_commit(tmp_path: Path) -> None:
+    with InventoryStore(tmp_path / "backup") as store:
+        store.execute([calls.put_item("MUG"), calls.receive({"MUG": 2})])
+        paid = store.commit(store.reserve({"MUG": 1}, commit=True))
+        mistake = store.release(paid).version
+        store.commit(store.reserve({"MUG": 1}, commit=True))  # This drops the ended order's count.
+    with (
+        InventoryStore(restored(tmp_path / "backup", mistake).path) as store,
+        pytest.raises(Rejected, match="not held"),
+    ):
+        store.execute([together([ReleaseIfHeld(paid.id, commits=1)], None)])
 
 
 @pytest.fixture

@@ -153,6 +153,7 @@ def _rewind(database: Database, until: int | datetime) -> Dropped:
         seq=seq,
         open_rows=None,
         last_row=None,
+        repeated_commits=None,  # The history lacks replayed commits, so their number is unknown.
         keys_recorded_from=min(old.keys_recorded_from, seq + 1),
         keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
         skips=(*[each for each in old.skips if each.after_seq < seq], used),
