@@ -49,18 +49,6 @@ _FEW_LINES = 100
 
 
 class Execution:
-    __slots__ = (
-        "_keys",
-        "_limits",
-        "_tables",
-        "_transaction",
-        "is_routine",
-        "protocol",
-        "seq",
-        "skipped_to",
-        "time_us",
-    )
-
     def __init__(
         self,
         tables: Tables,

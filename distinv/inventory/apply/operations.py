@@ -310,11 +310,7 @@ def _set_threshold(transaction: Transaction, cell: ItemCell, reorder_point: int 
     before = cell.threshold
     if before is None and reorder_point is None:
         return
-    transaction.add_undo(_restore_threshold, cell, before)
+    transaction.add_undo(setattr, cell, "threshold", before)
     point = -1 if reorder_point is None else reorder_point
     after = transaction.tables.thresholds.change(cell.sku, point, before)
     cell.threshold = None if reorder_point is None else after
-
-
-def _restore_threshold(cell: ItemCell, before: ThresholdCell | None) -> None:
-    cell.threshold = before

@@ -100,7 +100,7 @@ class StoreConnection:
 
         def write() -> Snapshot:
             with file.in_use():
-                return write_snapshot(file.path, path, durable=False)
+                return write_snapshot(file.path, path)
 
         return write
 

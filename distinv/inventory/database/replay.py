@@ -110,20 +110,12 @@ class Replay:
         stored.last_ids |= Counter(
             {ReservationRow: salvage.last_reservation, CountRow: salvage.last_count}
         )
-        return cls(
-            levels=dict(stored.levels),
-            items=dict(stored.items),
-            locations=dict(stored.locations),
-            reservations=dict(stored.reservations),
-            counts=dict(stored.counts),
-            created=Counter(
-                {ReservationRow: len(stored.reservations), CountRow: len(stored.counts)}
-            ),
-            last_ids=stored.last_ids,
-            archived_ids=stored.last_ids[ReservationRow],
-            thresholds=dict(stored.thresholds),
-            last_counts=dict(stored.last_counts),
-        )
+        opened = cls(last_ids=stored.last_ids, archived_ids=stored.last_ids[ReservationRow])
+        for name in OPENING_TYPES:
+            getattr(opened, name).update(getattr(stored, name))
+        opened.created[ReservationRow] = len(opened.reservations)
+        opened.created[CountRow] = len(opened.counts)
+        return opened
 
     @classmethod
     def of_tables(cls, database: Database) -> Replay:

@@ -26,7 +26,7 @@ from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
-from distinv.inventory.database.file import FileLock, replace_store, sync_directory, sync_file
+from distinv.inventory.database.file import FileLock, replace_store, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import MEMORY, check_copy, open_reader
 
@@ -112,12 +112,11 @@ class SnapshotBytes:
 # --- writing ------------------------------------------------------------------------------------
 
 
-def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotFile:
+def write_snapshot(store: str, path: Path) -> SnapshotFile:
     """Copy the committed contents of a store's file to `path`. Raises StorageError.
 
-    Set `durable` if the snapshot must outlive this process. A snapshot for another server does not
-    need it: syncing hundreds of megabytes would slow down the leader's journal, and the receiver
-    verifies the hash anyway.
+    The copy is not synced: syncing hundreds of megabytes would slow down the leader's journal, and
+    the receiver verifies the hash anyway.
 
     Call this in a worker thread, inside `StoreFile.in_use`. The copy pauses between steps to leave
     CPU time and disk bandwidth for other work. It uses a single read transaction, because SQLite's
@@ -128,14 +127,10 @@ def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotF
     try:
         try:
             _copy(store, part)
-            if durable:
-                sync_file(part)
             with closing(open_reader(str(part), immutable=True)) as database:
                 state = read_state(database)
             head = _head(state, *_measure(part))
             os.replace(part, path)
-            if durable:
-                sync_directory(path.parent)
         except BaseException:
             part.unlink(missing_ok=True)
             raise

@@ -20,6 +20,7 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import chain
 from operator import sub
 from typing import Any, NamedTuple, TypeAlias
 from zlib import crc32
@@ -27,7 +28,6 @@ from zlib import crc32
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.state.bulk import insert_rows
 
 Row: TypeAlias = tuple[Any, ...]
 Key: TypeAlias = tuple[Any, ...]
@@ -38,6 +38,8 @@ Stored: TypeAlias = tuple[Any, ...]
 CHECKSUM_MASK = (1 << 31) - 1
 """SQLite stores numbers up to this one in four bytes."""
 _FOUND_AT_ONCE = 64
+_ROWS = 64
+"""Rows per statement. Before version 3.32, SQLite allows only 999 values in a statement."""
 
 _EMPTY_HASH = blake2b(digest_size=16)
 _from_bytes = int.from_bytes
@@ -370,6 +372,21 @@ class Table:
                 for row, change in zip(rows, changes):
                     if not _less(summary.last, row[: self._key_size]):
                         summary.total = summary.total + change & CHECKSUM_MASK
+
+
+def insert_rows(
+    database: sqlite3.Connection, insert: str, rows: Sequence[Sequence[object]]
+) -> None:
+    """Insert rows in order, a quarter faster than singly. `insert` ends before `VALUES`."""
+    if not rows:
+        return
+    row = f"({', '.join('?' * len(rows[0]))})"
+    if whole := len(rows) - len(rows) % _ROWS:
+        database.executemany(
+            f"{insert} VALUES {', '.join([row] * _ROWS)}",
+            [list(chain.from_iterable(rows[at : at + _ROWS])) for at in range(0, whole, _ROWS)],
+        )
+    database.executemany(f"{insert} VALUES {row}", rows[whole:])
 
 
 @lru_cache(maxsize=256)

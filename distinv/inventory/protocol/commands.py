@@ -58,10 +58,8 @@ class Command(ArrayStruct, frozen=True):
         return newest
 
 
-_command_decoder = msgspec.msgpack.Decoder(Command)
-
 encode_command: Callable[[Command], bytes] = msgspec.msgpack.Encoder().encode
-decode_command: Callable[[bytes], Command] = _command_decoder.decode
+decode_command: Callable[[bytes], Command] = msgspec.msgpack.Decoder(Command).decode
 """Decode a command without validating it."""
 
 
@@ -96,7 +94,7 @@ def is_from_later_release(data: bytes) -> bool:
     This is assumed if the data is valid MessagePack.
     """
     try:
-        _command_decoder.decode(data)
+        decode_command(data)
     except msgspec.ValidationError:
         return True
     except (msgspec.MsgspecError, ValueError, RecursionError):

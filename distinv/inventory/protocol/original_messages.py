@@ -6,10 +6,8 @@ server. Clients of earlier releases also keep receiving this wording. Never chan
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
-from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection, with_message
-from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
+from distinv.inventory.protocol.rejections import Reason, message_of
 
 _TEMPLATES: dict[int, str] = {
     Reason.NOT_SELLABLE: "Nothing is sold from {!r}.",
@@ -52,8 +50,7 @@ _TEMPLATES: dict[int, str] = {
 
 
 def with_original_message(rejection: CodedRejection) -> TextRejection:
-    result = with_message(rejection)
-    template = _TEMPLATES.get(rejection.reason)
-    if template is None or not result.message:
-        return result
-    return replace(result, message=template.format(*rejection.values))
+    message = message_of(rejection.reason, rejection.values)
+    if message and rejection.reason in _TEMPLATES:
+        message = _TEMPLATES[rejection.reason].format(*rejection.values)
+    return TextRejection(rejection.seq, rejection.time_us, rejection.code, message, rejection.detail, rejection.operation)

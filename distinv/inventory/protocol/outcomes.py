@@ -301,14 +301,3 @@ def decode_outcome(
         return add_message(outcome)
     fields = msgspec.structs.asdict(outcome)
     return DecodedRejection(message=message_of(outcome.reason, outcome.values), **fields)
-
-
-def with_message(rejection: CodedRejection) -> TextRejection:
-    return TextRejection(
-        rejection.seq,
-        rejection.time_us,
-        rejection.code,
-        message_of(rejection.reason, rejection.values),
-        rejection.detail,
-        rejection.operation,
-    )

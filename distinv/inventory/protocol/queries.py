@@ -7,6 +7,7 @@ error code instead of raising an exception in the server.
 
 # Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
 # each import.
+from collections.abc import Callable
 from enum import StrEnum
 from functools import reduce
 from operator import or_
@@ -575,17 +576,10 @@ QueryResult: TypeAlias = (
     | PastLevels
 )
 
-_encoder = msgspec.msgpack.Encoder()
+encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode
+encode_query_result: Callable[[QueryResult], bytes] = msgspec.msgpack.Encoder().encode
 _query_decoder = msgspec.msgpack.Decoder(Query)
 _result_decoder = msgspec.msgpack.Decoder(QueryResult)
-
-
-def encode_query(query: Query) -> bytes:
-    return _encoder.encode(query)
-
-
-def encode_query_result(result: QueryResult) -> bytes:
-    return _encoder.encode(result)
 
 
 def decode_query_result(data: bytes) -> QueryResult:

@@ -19,8 +19,6 @@ _ALL = 1 << 64
 
 
 class Backorders:
-    __slots__ = ("_changed", "_queues", "_unsorted", "touched", "units")
-
     def __init__(self, reservations: Iterable[ReservationRow]) -> None:
         self.units: dict[tuple[str, str], int] = {}
         """Total waiting units by (sku, location). Levels without any are omitted."""

@@ -45,8 +45,6 @@ def stored_item(item: ItemRow) -> tuple[Any, ...]:
 
 
 class BarcodeIndex:
-    __slots__ = ("_covered", "_database", "_exists")
-
     def __init__(self, database: Database, *, exists: bool) -> None:
         """`exists` tells whether the store has the table, which schema 5 added."""
         self._database = database

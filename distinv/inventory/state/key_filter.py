@@ -21,8 +21,6 @@ _READ_AT_ONCE = 2_000
 class _Bits:
     """A bit array in which each added key sets the bit selected by its hash."""
 
-    __slots__ = ("_bits", "_mask", "room")
-
     def __init__(self, count: int) -> None:
         size = max(_BITS_MIN, 1 << (_BITS_FOR_EACH * count).bit_length())
         self._mask = size - 1
@@ -47,8 +45,6 @@ class KeyFilter:
     is complete, the filter rules out no keys. Expired keys cannot be removed from the filter, so it
     eventually fills up and is rebuilt. The old filter stays in use until the new filter is loaded.
     """
-
-    __slots__ = ("_added", "_bits", "_database", "_next", "_read_from")
 
     def __init__(self, database: Database, count: int) -> None:
         """Start loading the filter from a table that holds `count` keys."""

@@ -50,21 +50,6 @@ def keys_forgotten_to(database: Database, state: StoreState) -> int:
 
 
 class KeyTable:
-    __slots__ = (
-        "_database",
-        "_due",
-        "_filter",
-        "_index",
-        "_limits",
-        "_tables",
-        "count",
-        "due_us",
-        "expired_us",
-        "forgotten_to",
-        "limit",
-        "new",
-    )
-
     def __init__(self, tables: Tables, limits: Limits, state: StoreState) -> None:
         self._database = database = tables.database
         self._tables = tables
@@ -187,8 +172,7 @@ class KeyTable:
 
     def write(self) -> None:
         """Write the new keys, and leave a transaction open for the caller's further writes."""
-        if not self._database.in_transaction:
-            self._database.execute("BEGIN IMMEDIATE")
+        self._tables.begin()
         if self.new:
             self._database.keys.put(self.new.values())
             self.new = {}

@@ -45,8 +45,6 @@ class LedgerReader:
     rows are appended, but must be replaced when rows are deleted.
     """
 
-    __slots__ = ("_block", "_database", "_has_blocks", "blocks_read")
-
     def __init__(self, database: Database) -> None:
         self._database = database
         self._has_blocks = database.state.indexed_after is not None
@@ -132,8 +130,6 @@ class LedgerReader:
 
 class LedgerWriter:
     """Appends command rows in the open transaction."""
-
-    __slots__ = ("_block_rows", "_database", "_tail_bytes", "_tail_rows")
 
     def __init__(self, database: Database, block_rows: int) -> None:
         """`block_rows` is the number of rows per block, or 0 if the schema has no blocks."""

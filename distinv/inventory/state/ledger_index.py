@@ -64,8 +64,6 @@ def _hash(text: str, size: int) -> bytes:
 class HashIndex:
     """An index from texts to the seqs of the commands that use them."""
 
-    __slots__ = ("_buffer", "_database", "damage", "unlogged")
-
     HASH_BYTES: ClassVar[int]
     ENTRY_BYTES: ClassVar[int]
     _BUFFER_BITS: ClassVar[int]
@@ -168,8 +166,6 @@ class ReferenceIndex(HashIndex):
     shard. Only queries look up references, so the many runs do not slow down commands.
     """
 
-    __slots__ = ("_last_seq", "_runs", "bytes_read")
-
     _BUFFER_BITS = 8
     HASH_BYTES = 4
     ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
@@ -252,8 +248,6 @@ class KeyIndex(HashIndex):
     stored, so all its bits are set until `warm_up` reaches them. Each step also rebuilds a small
     part of it, which clears the bits of expired keys.
     """
-
-    __slots__ = ("_cold_bytes", "_filter", "new", "tiers")
 
     _BUFFER_BITS = FIRST_TIER_BITS
     HASH_BYTES = 6
@@ -409,16 +403,6 @@ def _buckets(tier: int, number: int, ranges: int) -> tuple[int, int]:
 
 class LedgerIndex:
     """Both indexes, which cover the commands after the seq `indexed_after`."""
-
-    __slots__ = (
-        "_database",
-        "_expired_to",
-        "_rows",
-        "_step",
-        "indexed_after",
-        "keys",
-        "references",
-    )
 
     def __init__(self, database: Database, indexed_after: int) -> None:
         """Rebuild the shards in memory. If that meets damage, only lookups fail."""

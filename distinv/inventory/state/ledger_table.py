@@ -61,26 +61,6 @@ def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
 
 
 class LedgerTable:
-    __slots__ = (
-        "_database",
-        "_expired",
-        "_former_units",
-        "_limits",
-        "_new_expiries",
-        "_next_sampled",
-        "_references",
-        "_reversed",
-        "_writer",
-        "_written",
-        "ahead_rows",
-        "digest",
-        "horizon",
-        "index",
-        "last_row",
-        "new",
-        "reader",
-    )
-
     def __init__(self, database: Database, limits: Limits, state: StoreState) -> None:
         self._database = database
         self._limits = limits

@@ -45,17 +45,6 @@ def encode_row(row: ReservationRow | CountRow) -> bytes:
 class NumberedTable(Generic[R]):
     """A table of reservations or stocktakes. Rows are immutable, and updates replace them."""
 
-    __slots__ = (
-        "_closed_state",
-        "_decode",
-        "changed",
-        "horizon",
-        "last",
-        "live",
-        "table",
-        "versions",
-    )
-
     def __init__(self, table: Table, kind: type[R], closed_state: int) -> None:
         """Load the open rows. Rows with a state of `closed_state` or higher are closed."""
         self.table = table

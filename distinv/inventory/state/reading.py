@@ -181,9 +181,7 @@ class Reader:
     def items(self, query: ItemListQuery) -> Items:
         self._tables.write()
         rows = _listed(self._tables.database.items, query.prefix, query.after)
-        listed, more = _take_page(
-            (item_row(row) for row in rows), query.limit, self._limits.page_bytes
-        )
+        listed, more = _take_page(map(item_row, rows), query.limit, self._limits.page_bytes)
         return Items(self.seq, listed, listed[-1].sku if more else None)
 
     def barcode(self, query: BarcodeQuery) -> Items:

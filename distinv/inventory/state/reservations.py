@@ -17,8 +17,6 @@ _SLACK = 1_000
 
 
 class ReservationTable:
-    __slots__ = ("deadlines", "lines", "repeated", "rows")
-
     def __init__(self, database: Database) -> None:
         self.rows = NumberedTable(
             database.reservations, ReservationRow, closed_state=State.FULFILLED

@@ -17,22 +17,19 @@ decode_quantities = msgspec.msgpack.Decoder(Quantities).decode
 
 
 class LastCounts:
-    __slots__ = ("_table", "changed")
-
     def __init__(self, database: Database) -> None:
         self._table = database.last_counts
         self.changed: dict[tuple[str, str], LastCount | None] = {}
 
     def get(self, key: tuple[str, str]) -> LastCount | None:
         """Return the last count of a (sku, location) pair."""
-        return self.changed[key] if key in self.changed else self._stored(key)
+        if key in self.changed:
+            return self.changed[key]
+        row = self._table.get(*key)
+        return None if row is None else LastCount(*row[2:])
 
     def put(self, key: tuple[str, str], count: LastCount | None) -> None:
         self.changed[key] = count
-
-    def _stored(self, key: tuple[str, str]) -> LastCount | None:
-        row = self._table.get(*key)
-        return None if row is None else LastCount(*row[2:])
 
     def write(self) -> None:
         """Write the changes in the open transaction."""
@@ -49,8 +46,6 @@ class PartialReversals:
     Each reversing command adds a row with the new totals. Rows never change, so archiving and
     `restore --until` can delete them together with the commands that added them.
     """
-
-    __slots__ = ("_table", "changed")
 
     def __init__(self, database: Database) -> None:
         self._table = database.partial_reversals

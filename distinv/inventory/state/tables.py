@@ -67,34 +67,6 @@ _NONE: dict[str, LevelCell] = {}
 class Tables:
     """All inventory state except sessions and idempotency keys."""
 
-    __slots__ = (
-        "_digest_sum",
-        "_digested",
-        "_dirty_items",
-        "_dirty_levels",
-        "_dirty_locations",
-        "_evicted",
-        "_items",
-        "_level_count",
-        "_levels",
-        "_limits",
-        "_links_versions",
-        "_locations",
-        "_old_items",
-        "_old_levels",
-        "_reads_since",
-        "_repeats",
-        "backorders",
-        "barcodes",
-        "counts",
-        "database",
-        "last_counts",
-        "ledger",
-        "partial_reversals",
-        "reservations",
-        "thresholds",
-    )
-
     def __init__(self, database: Database, limits: Limits, state: StoreState) -> None:
         self.database = database
         self.ledger = LedgerTable(database, limits, state)

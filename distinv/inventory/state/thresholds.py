@@ -17,16 +17,6 @@ from distinv.inventory.state.cells import LOW, OUT, ThresholdCell
 
 
 class Thresholds:
-    __slots__ = (
-        "_database",
-        "_generation",
-        "_sellable",
-        "_used",
-        "crossed",
-        "dirty",
-        "locations_changed",
-    )
-
     def __init__(self, database: Database, sellable: Callable[[str], int]) -> None:
         """Create the table.
 

@@ -85,7 +85,7 @@ def _prepare(
     with reporting_os_errors(folder):
         store = folder / "store"
         info = copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers, until=until)
-        return write_snapshot(str(store), folder / "snapshot", durable=False), info
+        return write_snapshot(str(store), folder / "snapshot"), info
 
 
 async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> bool:
