@@ -122,6 +122,21 @@ def test_reopened_order_does_not_pass_for_one_with_a_single_commit(tmp_path: Pat
         store.execute([together([ReleaseIfHeld(paid.id, commits=1)], None)])
 
 
+def test_restore_warns_until_the_limits_of_protocol_1_are_recorded(tmp_path: Path) -> None:
+    server = Server(tmp_path / "backup", 1, keys_kept_us=90 * DAY_US)
+    for sku in "AB":
+        server.send(calls.put_item(sku), key=sku)
+    server.machine.close()
+    assert "did not record its limits" in restored(server.path, 2).warning
+    later_us = START_US + 30 * DAY_US
+    with InventoryStore(server.path, limits=server.limits, clock=lambda: later_us) as store:
+        store.put_location("main")
+    info = restored(server.path, 2)
+    assert not info.warning
+    with InventoryStore(info.path, clock=lambda: later_us) as store:
+        assert store.put_item("A", idempotency_key="A").replayed
+
+
 @pytest.fixture
 def backup(tmp_path: Path) -> Path:
     """A store with one command per second, whose seq 4 is a mistake."""

@@ -38,6 +38,12 @@ from distinv.runtime.maintenance.stores import (
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.journal import journal_storage
+from distinv.wire.versions import Since
+
+_NO_LIMITS = (
+    "release 0.1 did not record its limits, so the new cluster has the default ones. If you had "
+    'changed any, do not start it; see "From 0.1" in docs/run/operations.md'
+)
 
 
 def resolved(data_dir: Path) -> Path:
@@ -139,8 +145,11 @@ def copy_for_cluster(
     if dropped is not None and (problem := read_with(target, first_problem)) is not None:
         raise StorageError(f"{store} cannot be restored to that point: {problem}")
     report("creating the cluster")
+    warning = ""
     with closing(StateMachine(str(target))) as machine:
         if dropped is not None or (machine.voters is not None and not keep_numbers):
+            if machine.seq and machine.cluster_settings.protocol < Since.CLUSTER_SETTINGS:
+                warning = _NO_LIMITS
             machine.skip_numbers(time.time_ns() // 1_000)
         machine.begin_cluster(voters)
-    return evolve(summarize(target), dropped=dropped)
+    return evolve(summarize(target), dropped=dropped, warning=warning)
