@@ -52,6 +52,11 @@ def write(random, table, model):
         rows = {key: (*key, random.randrange(3)) for key in random.sample(KEYS, 3)}
         table.put(rows.values())
         model.update(rows)
+    elif random.random() < 0.5:
+        keys = [key for key in KEYS if random.random() < 0.4]
+        table.delete_many(keys)
+        for key in keys:
+            model.pop(key, None)
     else:
         first, last, rows = random_range(random, model)
         assert table.delete(first, last) == rows

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 from itertools import permutations, product
+from unittest.mock import patch
 
 import pytest
 from inventory_kit import Clock, Log, outcome
@@ -10,7 +11,7 @@ from distinv import AlreadyExists, InventoryStore, QuantityExceeded, Rejected, c
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import together
-from distinv.inventory.apply import timeline
+from distinv.inventory.apply import counting, timeline
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rejections import Reason
@@ -262,6 +263,15 @@ def test_partial_reversal_of_counts_at_one_instant_matters_only_for_the_later_on
     shop.apply_count(sheet)
     shop.reverse(both, {"MUG": 1})
     assert shop.mugs == 50
+
+
+def test_reversal_of_a_stocktake_searches_only_the_levels_that_have_moved(shop):
+    shop.record_count(sheet := shop.open_count(), {"MUG": 5, "CUP": 6})
+    applied = shop.apply_count(sheet)
+    shop.purchase({"MUG": 1})
+    with patch.object(counting, "resolve", wraps=counting.resolve) as resolve:
+        shop.reverse(applied)
+    assert (resolve.call_count, shop.mugs, shop.available("CUP")) == (1, 19, 20)
 
 
 def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):

@@ -435,6 +435,21 @@ async def test_steady_stream_of_entries_does_not_postpone_the_flush(
         assert bench.engine.machine.flushes == 1
 
 
+async def test_timers_run_between_a_slow_entry_and_its_flush(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with Bench(quick()) as bench:
+        engine, start = bench.engine, monotonic_us()
+        monkeypatch.setattr(
+            "distinv.runtime.driver.monotonic_us",
+            lambda: start + 100_000 * engine.notes.count(("applied",)),
+        )
+        monkeypatch.setattr(engine, "flush", lambda now: engine.notes.append(("flushed",)))
+        engine.to_apply, engine.machine.flush_due, engine.due = 2, True, start + 1
+        bench.driver.wake()
+        await bench.until("flushed")
+        steps = [note[0] for note in engine.notes if note != ("turn",)]
+        assert steps == ["applied", "due", "applied", "flushed"]
+
+
 async def test_driver_runs_background_job_and_delivers_its_result() -> None:
     async with Bench() as bench:
         results: list[Any] = []

@@ -134,7 +134,9 @@ class Allowance:
     def give_back(self, before: Totals, after: Totals) -> list[Reversed | PartlyReversed]:
         """Undo the command's use of other allowances, as far as its own totals have now grown."""
         transaction, own = self._transaction, self.record.seq
-        seqs, pools = _reversed_by(self.record), (self._pool(before), self._pool(after))
+        if not (seqs := _reversed_by(self.record)):
+            return []
+        pools = self._pool(before), self._pool(after)
         places = {key[0]: key[1] for key, line in self.lines.items() if not line.is_shipped}
         levels = {key[:2] for key, line in self.lines.items() if not line.is_shipped}
         stored = []

@@ -92,6 +92,24 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     return Change(new, on_hand - cell.on_hand, last, before, is_overwritten)
 
 
+def undo_last_count(
+    transaction: Transaction, cell: LevelCell, mistake: Booking, new: Sequence[Event]
+) -> Change | None:
+    """Return what `resolve` would if the events withdraw a level's last booking, and else None.
+
+    That booking has recorded the level's earlier state, so a large stocktake needs no searches.
+    """
+    seq, tables, lines = mistake.record.seq, transaction.tables, mistake.lines[key_of(cell)]
+    if cell.chain != seq or len(lines) != 1 or len(new) != 1 or new[0].overwrites >= 0:
+        return None
+    if not (recounts := lines[0].effect.recounts) or seq < tables.database.state.salvage.seq:
+        return None
+    before, after = recounts[lines[0].at].before, recounts[lines[0].at].after
+    if not after or after.applied_seq != seq or not has_kept_unit(tables, cell.item.sku, seq):
+        return None
+    return Change(new, new[0].delta, before, after)
+
+
 def _is_reliable(base: Count | None, withdrawn: set[Count], undone: list[Event], key: Key) -> bool:
     """Return whether a figure in the ledger is really based on its last count.
 

@@ -111,7 +111,8 @@ def _correct(
     changes: dict[LevelCell, counting.Change] = {}
     for cell, delta in deltas.items():
         events = timeline.correction(mistake, key_of(cell), delta, is_last=is_last)
-        changes[cell] = counting.resolve(transaction, cell, events)
+        known = counting.undo_last_count(transaction, cell, mistake, events)
+        changes[cell] = known or counting.resolve(transaction, cell, events)
         if changes[cell].is_overwritten and changes[cell].delta:
             raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
     _check(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])

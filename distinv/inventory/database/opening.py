@@ -61,9 +61,7 @@ class OpeningRows(MutableMapping[K, V]):
     def write(self) -> None:
         """Write the changes in the open transaction."""
         rows = [(self._kind, _encode(key), value) for key, value in self._used.items()]
-        for kind, key, value in rows:
-            if value is None:
-                self._table.delete((kind, key))
+        self._table.delete_many(sorted((kind, key) for kind, key, value in rows if value is None))
         self._table.put(
             (kind, key, _encode(value)) for kind, key, value in rows if value is not None
         )

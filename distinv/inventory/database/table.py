@@ -314,6 +314,27 @@ class Table:
                 raise self._damaged(low, "is out of order")
         return rows
 
+    def delete_many(self, keys: Iterable[Key]) -> None:
+        """Delete the rows of those whole keys that exist. The keys must be in ascending order."""
+        rows, following = [], None
+        links: list[tuple[Key, Stored | None]] = []
+        for key in keys:
+            is_adjacent = following is not None and self.key_of(following) == key
+            stored = following if is_adjacent else self._seek(key)
+            if stored is None or self.key_of(stored) != key:
+                continue
+            rows.append(self.checked(stored))
+            following = self._following(key)
+            if following is None or not self.follows(key, following):
+                self._check_link(key, following)
+            links.append((links.pop()[0] if is_adjacent else self._previous(stored), following))
+        if rows:
+            self._count(rows, [-self.hash_of(row) for row in rows])
+            self._link(links[::-1])  # Only the first link to a plain row has the new last key.
+            delete = f"DELETE FROM {self.name} {self._where_key}"
+            if self._database.executemany(delete, map(self.key_of, rows)).rowcount != len(rows):
+                raise self._damaged(rows[0], "is out of order")
+
     def convert(self, rows: list[Row]) -> None:
         """Add links and checksums to the first plain rows."""
         checksums = [self.hash_of(row) & CHECKSUM_MASK for row in rows]

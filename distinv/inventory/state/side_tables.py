@@ -33,9 +33,7 @@ class LastCounts:
 
     def write(self) -> None:
         """Write the changes in the open transaction."""
-        for key, count in self.changed.items():
-            if count is None:
-                self._table.delete(key)
+        self._table.delete_many(sorted(key for key, count in self.changed.items() if count is None))
         self._table.put((*key, *count) for key, count in self.changed.items() if count is not None)
         self.changed = {}
 
