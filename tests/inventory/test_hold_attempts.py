@@ -76,7 +76,12 @@ class Stepped(AsyncInventory):
         if Command(call.operations).protocol > self._protocol:
             raise VersionMismatch("the servers are too old")
         kinds = [each.kind for each in call.operations]
-        return await step((Kind.RELEASE if Kind.RELEASE in kinds else kinds[0], lambda: self._store.send(call, timeout)))
+        return await step(
+            (
+                Kind.RELEASE if Kind.RELEASE in kinds else kinds[0],
+                lambda: self._store.send(call, timeout),
+            )
+        )
 
     async def query(self, prepared):
         return await step((None, lambda: self._store.query(prepared)))

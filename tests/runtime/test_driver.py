@@ -435,7 +435,9 @@ async def test_steady_stream_of_entries_does_not_postpone_the_flush(
         assert bench.engine.machine.flushes == 1
 
 
-async def test_timers_run_between_a_slow_entry_and_its_flush(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timers_run_between_a_slow_entry_and_its_flush(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async with Bench(quick()) as bench:
         engine, start = bench.engine, monotonic_us()
         monkeypatch.setattr(
@@ -446,7 +448,7 @@ async def test_timers_run_between_a_slow_entry_and_its_flush(monkeypatch: pytest
         engine.to_apply, engine.machine.flush_due, engine.due = 2, True, start + 1
         bench.driver.wake()
         await bench.until("flushed")
-        steps = [note[0] for note in engine.notes if note != ("turn",)]
+        steps = [note[0] for note in engine.notes if note[0] not in ("turn", "received")]
         assert steps == ["applied", "due", "applied", "flushed"]
 
 

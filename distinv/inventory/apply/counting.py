@@ -167,9 +167,7 @@ def variance(transaction: Transaction, cell: LevelCell, count: Count) -> int | N
 
 def compared(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> CountLineRow:
     """Compare a stocktake line with the stock at its time."""
-    delta = variance(
-        transaction, cell, Count.of_line(line, transaction.seq)
-    )
+    delta = variance(transaction, cell, Count.of_line(line, transaction.seq))
     if delta is None:
         return replace(line, superseded=True)
     return expecting_more(

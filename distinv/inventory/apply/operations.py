@@ -43,7 +43,6 @@ from distinv.inventory.state.cells import (
     ItemCell,
     LevelCell,
     LocationCell,
-    ThresholdCell,
 )
 from distinv.inventory.state.tables import Shift, Tables
 from distinv.model import MAIN

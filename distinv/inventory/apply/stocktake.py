@@ -23,7 +23,13 @@ from distinv.inventory.apply.transaction import (
     shortage_rejection,
     shortages,
 )
-from distinv.inventory.apply.units import check_counted_unit, has_same_unit, measure_of, step_of, with_step
+from distinv.inventory.apply.units import (
+    check_counted_unit,
+    has_same_unit,
+    measure_of,
+    step_of,
+    with_step,
+)
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
     AddToCount,

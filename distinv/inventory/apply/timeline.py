@@ -256,8 +256,12 @@ class Timeline:
             return whole[::-1]
         self.charge(sum([len(each.moments) for each in events]))
         # Of several counts at one instant, a part can only mean the one that prevailed.
-        last = {each[:2]: each.step for each in sorted([each.count for each in events if each.count])}
-        meant = [each for each in events if not each.count or each.count.step == last[each.count[:2]]]
+        last = {
+            each[:2]: each.step for each in sorted([each.count for each in events if each.count])
+        }
+        meant = [
+            each for each in events if not each.count or each.count.step == last[each.count[:2]]
+        ]
         moments = tuple(dict.fromkeys([moment for each in meant for moment in each.moments]))
         if is_last and any(each.count for each in events):
             return [*whole[::-1], Event(rest, moments)]

@@ -53,4 +53,11 @@ def with_original_message(rejection: CodedRejection) -> TextRejection:
     message = message_of(rejection.reason, rejection.values)
     if message and rejection.reason in _TEMPLATES:
         message = _TEMPLATES[rejection.reason].format(*rejection.values)
-    return TextRejection(rejection.seq, rejection.time_us, rejection.code, message, rejection.detail, rejection.operation)
+    return TextRejection(
+        rejection.seq,
+        rejection.time_us,
+        rejection.code,
+        message,
+        rejection.detail,
+        rejection.operation,
+    )
