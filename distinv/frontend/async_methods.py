@@ -2362,9 +2362,9 @@ class AsyncMethods:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
         Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-        the block raises an exception, even a committed reservation is released, but only if all of
-        its commits are known to be the block's own. See "Repeated checkouts" in the manual. On an
-        asynchronous client, use `async with`.
+        the block raises an exception, even a committed reservation is released, but never one
+        that another attempt with the same idempotency key has committed. See "Repeated checkouts"
+        in the manual. On an asynchronous client, use `async with`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.

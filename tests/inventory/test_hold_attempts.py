@@ -1,7 +1,7 @@
 """Two attempts at one checkout, in every order and with a failure at every step.
 
 Invariant: once an attempt has been told that the reservation is committed, no other attempt
-releases it. A block that fails alone releases its own confirmed commit.
+releases it. A block that fails alone leaves nothing committed.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import types
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from contextvars import Context, copy_context
+from contextvars import Context
 from itertools import count, product
 
 import anyio
@@ -75,13 +75,7 @@ class Stepped(AsyncInventory):
     async def send(self, call, timeout):
         if Command(call.operations).protocol > self._protocol:
             raise VersionMismatch("the servers are too old")
-        kinds = [each.kind for each in call.operations]
-        return await step(
-            (
-                Kind.RELEASE if Kind.RELEASE in kinds else kinds[0],
-                lambda: self._store.send(call, timeout),
-            )
-        )
+        return await step((call.operations[0].kind, lambda: self._store.send(call, timeout)))
 
     async def query(self, prepared):
         return await step((None, lambda: self._store.query(prepared)))
@@ -168,20 +162,19 @@ def test_no_schedule_releases_what_the_other_attempt_relies_on(store, commit, cl
 @pytest.mark.parametrize("protocol", [3, 4])
 @pytest.mark.parametrize("commit", COMMITS)
 @pytest.mark.parametrize("key", [None, "order"])
-def test_lone_block_releases_unless_a_commit_may_be_foreign(store, key, commit, protocol):
-    cases = (["unsent"], True), (["applied"], False), ([None, "unsent"], protocol == 4)
-    for faults, releases in cases:
+def test_lone_block_releases_wherever_it_is_cancelled(store, key, commit, protocol):
+    for faults in ["unsent"], ["applied"], [None, "unsent"]:
         attempt = Checkout(Stepped(store, protocol), key and next(KEYS), COMMITS[commit])
         for fault in None, *faults:
             attempt.advance(fault)
         while attempt.faults():
             attempt.advance(None)
-        assert attempt.released == releases, faults
+        assert attempt.released, faults
 
 
-def fails_in(shop, body, key="order"):
+def fails_in(shop, body):
     """Run `body` in a block that then fails, and return the state of the reservation."""
-    with suppress(Declined), shop.hold(VASE, idempotency_key=key) as cart:
+    with suppress(Declined), shop.hold(VASE, idempotency_key="order") as cart:
         body(cart)
         raise Declined
     return shop.get_reservation(cart).state
@@ -219,12 +212,8 @@ def test_block_releases_a_reservation_that_it_created_as_committed(store):
     assert store.get_reservation(cart).state == "released"
 
 
-def test_commit_in_another_thread_belongs_to_the_block_only_with_its_context(store):
-    def with_context(cart):
-        in_thread(copy_context().run, store.commit, cart)
-
-    assert fails_in(store, with_context, "first") == "released"
-    assert fails_in(store, lambda cart: in_thread(store.commit, cart), "second") == "committed"
+def test_commit_in_a_child_thread_belongs_to_the_block(store):
+    assert fails_in(store, lambda cart: in_thread(store.commit, cart.id)) == "released"
 
 
 def test_retry_does_not_own_the_commit_of_an_earlier_attempt_in_another_thread(store):
@@ -265,23 +254,6 @@ def test_block_leaves_a_commit_that_was_repeated_outside_hold(store, commit, sha
     assert fails_in(store, body) == "committed"
 
 
-@pytest.mark.parametrize("protocol", [2, 3, 4])
-@pytest.mark.parametrize("key", [None, "order"])
-@pytest.mark.parametrize("faults", [["unsent"], ["applied"], [None, "unsent"]])
-def test_webhook_commit_survives_at_any_point_before_the_release(store, protocol, key, faults):
-    for delay in range(3):
-        attempt = Checkout(Stepped(store, protocol), key and next(KEYS), COMMITS["plain"])
-        for fault in None, *faults, *[None] * delay:
-            if attempt.faults():
-                attempt.advance(fault)
-        if not attempt.released:
-            cart = store.commit(delay + 1)
-            while attempt.faults():
-                attempt.advance(None)
-            assert store.get_reservation(cart).state == "committed"
-        assert not attempt.faults()
-
-
 @pytest.mark.parametrize("is_own", [False, True])
 def test_rejected_commit_counts_for_nobody(store, is_own):
     def body(cart):
@@ -301,7 +273,7 @@ def test_applied_execute_returns_although_the_first_committer_fails(store, proto
         for commit in ("plain", "amend-last")
     ]
     # Both enter their blocks, and then both commit.
-    for attempt in first, second, second, first, second:
+    for attempt in first, second, second, second, first, second:
         attempt.advance(None)
     first.advance("unsent")
     for attempt in first, second:
@@ -347,7 +319,7 @@ def test_commits_before_protocol_4_are_unknown_on_every_server(tmp_path):
         assert digest == log.machine.state_digest()
 
 
-def test_commit_with_an_unknown_outcome_is_kept(store):
+def test_commit_with_an_unknown_outcome_is_released(store):
     def lose_reply(send, call, timeout):
         value = send(call, timeout)
         if call.operations[0].kind == Kind.COMMIT:
@@ -357,7 +329,7 @@ def test_commit_with_an_unknown_outcome_is_kept(store):
     intercept(store, "send", lose_reply)
     with pytest.raises(OutcomeUnknown):
         fails_in(store, store.commit)
-    assert store.get_reservation(1).state == "committed"
+    assert store.get_reservation(1).state == "released"
 
 
 def test_first_attempt_needs_no_right_to_read(store):
@@ -401,5 +373,4 @@ async def test_cancelled_block_on_partitions(upgraded, monkeypatch):
                     scope.cancel()
                     await anyio.sleep_forever()
             state = (await shop.get_reservation(cart)).state
-            is_kept = is_doubled or (commits and not upgraded)
-            assert state == ("committed" if is_kept else "released")
+            assert state == ("committed" if is_doubled else "released")
