@@ -19,19 +19,16 @@ _NEWER = re.compile(
     r"UPDATE \w+ SET [^;]* FROM|IS (NOT )?DISTINCT FROM|NULLS (FIRST|LAST)|unixepoch\()|->>"
 )
 """SQL features that require SQLite 3.27 or later."""
-_SQL = re.compile(r"SELECT|INSERT|REPLACE|UPDATE|DELETE|CREATE|ALTER|WHERE|[dD]atabase|sqlite")
-"""Parsing is slow, so files without any of these words are skipped."""
 
 
 @cache
 def texts() -> list[tuple[str, str]]:
-    """Return (source location, text) for every string literal that may be SQL."""
+    """Return (source location, text) for every string literal, since any of them may be SQL."""
     package = Path(distinv.__file__).parent
     return [
         (f"{path.relative_to(package)}:{node.lineno}", node.value)
         for path in sorted(package.rglob("*.py"))
-        if _SQL.search(source := path.read_text("utf-8"))
-        for node in ast.walk(ast.parse(source))
+        for node in ast.walk(ast.parse(path.read_text("utf-8")))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]
 
