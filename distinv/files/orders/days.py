@@ -35,6 +35,6 @@ def may_be_same_order(*noted: str, is_fixed: bool) -> bool:
     if len(set(statuses)) > 1 and not is_fixed:  # The date may be that of the latest status.
         return True
     if len({re.sub(r"[^\W\d]+", "a", re.sub(r"\d+", "0", day)) for day in days}) == 1:
-        return len({re.sub(r"\b(20(?=\d\d\b))?0*", "", day) for day in days}) == 1
+        return len({re.sub(r"\b(20(?=\d\d\b)|)0*", "", day) for day in days}) == 1
     one, other = [Counter([int(at[-2:]) for at in re.findall(r"\d+", day)]) for day in days]
     return one <= other or other <= one
