@@ -235,6 +235,21 @@ def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
     assert withdrawn(server)
 
 
+def test_damaged_store_that_fails_in_a_read_is_given_up_at_once():
+    shop = Shop()
+    server = shop.followers[0]
+    machine = server.machine
+    tamper(server, "DELETE FROM levels")
+    session = append(machine, OpenCommand(1, "till"))[0].session
+    append(machine, SessionCommand(session, 1, 1, calls.ship({"mug": 1}).encode()))
+    machine._database.note_damage(StoreDamaged("an old row is damaged"))
+    server.engine.repair.damage = machine.damage
+    with pytest.raises(StoreDamaged):
+        machine.query(query_builders.level("mug").encode())
+    server.engine.end_turn(shop.now)
+    assert not server.engine.node.has_store
+
+
 def test_scrub_repeats_and_finds_damage_that_nobody_reads():
     shop = Shop()
     victim = shop.followers[0]

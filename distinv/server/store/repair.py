@@ -117,7 +117,8 @@ class Repair:
     # --- deciding -----------------------------------------------------------------------------
 
     def is_due(self, now: int) -> bool:
-        if self._context.machine.damage and not self.damage:
+        machine = self._context.machine
+        if machine.damage and not (self.damage and machine.is_usable):
             return True
         return (
             now >= self.due_at or self._server_list.is_changed or self._maintenance.purge_index > 0
