@@ -289,6 +289,28 @@ def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
     assert shop.mugs == 14
 
 
+def test_back_dated_correction_does_not_date_an_archived_mistake(shop, count):
+    long_ago = shop.moment()
+    count(20)
+    mistake = shop.machine.last_record(shop.receive({"MUG": 6}).seq)
+    shop.moment(minutes=10_000)
+    second = count(30)
+    shop.reverse(mistake.seq, occurred_at=long_ago)
+    archive = Archive(mistake.seq, fingerprint(mistake), 0, 40)
+    run_now(backend_of(shop).send(together((archive,), None), None))
+    with pytest.raises(Rejected):  # Nothing shows whether the first count saw the mistake.
+        shop.reverse(second)
+    assert shop.mugs == 30
+
+
+@pytest.mark.parametrize("reason", [None, "returned", "correction"])
+def test_return_to_a_level_that_the_sale_also_counted_keeps_the_count(shop, count, reason):
+    shop.transfer({"MUG": 5}, source="main", destination="kiosk")
+    both = count(12, before=[calls.purchase({"MUG": 2}, location="kiosk")])
+    shop.reverse(both, location="main", reason=reason)
+    assert (shop.mugs, shop.machine.problems()) == (14, [])
+
+
 def test_command_pays_only_once_for_reading_its_own_operations(shop, monkeypatch):
     monkeypatch.setattr(timeline, "BUDGET", 1_000)
     about = {"force": True, "reason": "count", "occurred_at": shop.moment()}

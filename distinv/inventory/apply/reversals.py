@@ -88,7 +88,7 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
         if not is_movement:
             timing = protocol_3.timing_of(transaction, record)
         _check(transaction, deltas, timing.uncounted(deltas.items()))
-        is_marked = is_new and is_return and about.reason != RETURNED
+        is_marked = is_new and is_return and (about.reason != RETURNED or operation.is_elsewhere)
         store = partial(allowance.store, total)
         timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked or None)
     for subject in allowance.give_back(done, total) if is_new else ():

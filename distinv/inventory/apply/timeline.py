@@ -276,7 +276,7 @@ class Timeline:
                 earlier = Moment(own.time_us, own.seq - 1, own.is_late)
                 moments = (earlier,) if line.number < counts[0] else (earlier, own)
             if isinstance(effect.subject, (Reversed, PartlyReversed)):
-                yield from self._reversal(effect, effect.subject.seq, line.at, moments, depth)
+                yield from self._reversal(record, line, effect.subject.seq, moments, depth)
             elif effect.kind in _OVERWRITING:
                 if count := self._count(record, line):
                     moments = (Moment(count.time_us, count.seq, True, count.step),)
@@ -285,9 +285,9 @@ class Timeline:
                 yield Event(delta, moments)
 
     def _reversal(
-        self, effect: Effect, seq: int, at: int, moments: tuple[Moment, ...], depth: int
+        self, record: Record, booked: Line, seq: int, moments: tuple[Moment, ...], depth: int
     ) -> list[Event]:
-        line, reason = effect.lines[at], effect.about.reason
+        effect, line, reason = booked.effect, booked.row, booked.effect.about.reason
         key = line.sku, line.location
         moves = effect.is_return or reason == RETURNED or type(effect.about.occurred) is NeverLate
         if moves and not effect.recounts:
@@ -295,7 +295,9 @@ class Timeline:
         if (original := self.booking(seq)) is None:
             if effect.recounts:
                 raise OperationRejected(Reason.HISTORY_MISSING, *key)
-            return [Event(line.delta, (Moment(0, 0, True), *moments))]
+            # The mistake precedes the entry of its correction, whatever time that states.
+            entered = [Moment(record.time_us, each.seq, False) for each in moments]
+            return [Event(line.delta, (Moment(0, 0, True), *entered))]
         if seq not in self._sales:
             self._sales[seq] = is_sale(original.record)
         # Protocol 3 did not record `is_return`.

@@ -281,7 +281,7 @@ class Replay:
             case Counted(time_us=time_us):
                 for line in effect.lines:
                     self._counted((line.sku, line.location), record.seq, time_us, record.seq)
-            case Reversed(seq=seq) | PartlyReversed(seq=seq):
+            case Reversed(seq=seq) | PartlyReversed(seq=seq) if not effect.is_return:
                 for line in effect.lines:
                     self._withdraw_count((line.sku, line.location), seq)
             case ThresholdRow(sku=sku, reorder_point=point) if effect.kind not in SIGNALS:

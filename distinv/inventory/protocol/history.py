@@ -157,7 +157,10 @@ class Effect(ArrayStruct, frozen=True):
     recounts: tuple[Recount, ...] = ()
     """One entry for each line, or none. Protocol 4 added this field and the next."""
     is_return: bool | None = None
-    """Whether a reversal moves goods, if its reason leaves that open. None if not recorded."""
+    """Whether a reversal moves goods, if its reason leaves that open. None if not recorded.
+
+    A return to another location always has it, because it must not withdraw a count there.
+    """
 
 
 class Record(msgspec.Struct, frozen=True):

@@ -144,7 +144,7 @@ def _undoing(
     """Return the events that correct a command by `delta` at one level."""
     events = next(each.events for each in state.bookings[key] if each.seq == seq)
     events = tuple(readable(state, each) for each in reversed(events))
-    link = seq, movement_instant(state), has_counts
+    link = seq, state.instant(), has_counts
     whole = [
         Event(-each.delta, each.instants, -each.overwrites, each.count, (link, *each.corrects))
         for each in events
@@ -164,7 +164,7 @@ def _unmarked(state: State, seq: int, key: LevelKey, delta: int) -> Event:
     own, may_correct = movement_instant(state), delta and state.about["reason"] == "correction"
     sales = [each for each in state.bookings.get(key, ()) if may_correct and each.seq == seq]
     sold = [at for each in sales for event in each.events for at in event.instants]
-    return Event(delta, (own, *sold), corrects=((seq, own, False),))
+    return Event(delta, (own, *sold), corrects=((seq, state.instant(), False),))
 
 
 def _correct(

@@ -86,7 +86,7 @@ class Event:
     """1 for a count or another `set_on_hand`, and -1 for its reversal."""
     count: Count | None = None
     corrects: tuple[tuple[int, Instant, bool], ...] = ()
-    """Each corrected seq, when it was corrected, and whether it had counts."""
+    """Each corrected seq, when its correction was entered, and whether it had counts."""
 
 
 class Booking(NamedTuple):
