@@ -386,6 +386,20 @@ def test_protocol_3_return_that_is_called_a_correction_has_no_certain_time():
     assert outcome(log.send(session, 6, calls.reverse(5))).reason == Reason.HISTORY_UNCERTAIN
 
 
+def test_protocol_3_reversal_of_more_than_was_shipped_leaves_nothing_to_return():
+    log = Log()
+    log.append(ClusterSettings(3))
+    session = log.open()
+    both = calls.execute([calls.purchase({"MUG": 2}), calls.adjust("MUG", -5, reason="damaged")])
+    steps = [calls.put_item("MUG"), calls.receive({"MUG": 9}), both, calls.reverse(3, {"MUG": 4})]
+    for number, call in enumerate(steps, 1):
+        log.send(session, number, call)
+    log.append(ClusterSettings(4))
+    returned = outcome(log.send(session, 5, calls.reverse(3, location="main")))
+    assert returned.reason == Reason.NOT_RETURNABLE
+    assert outcome(log.send(session, 6, calls.reverse(3))).levels[0].on_hand == 9
+
+
 def test_write_off_from_a_command_that_received_more_is_reversed_unit_by_unit(shop):
     sale = shop.execute([calls.receive({"MUG": 6}), calls.purchase({"MUG": 3})])
     mistake = shop.reverse(sale.seq, restock=False)

@@ -105,7 +105,15 @@ class Allowance:
             by_seq, lines = tables.partial_reversals.get(seq, until)
         if by_seq <= (tables.ledger.reverser_of(seq) or -1) <= until:
             return {key: line.units for key, line in self.lines.items()}
-        return {(sku, place, 1 if units > 0 else -1): abs(units) for sku, place, units in lines}
+        done = {(sku, place, 1 if units > 0 else -1): abs(units) for sku, place, units in lines}
+        for key, line in self.lines.items() if done else ():
+            # Protocol 3 stored one total for both lines of a level, and a line without a change
+            # of stock shrinks when its sale is archived.
+            if (excess := done.get(key, 0) - line.units) > 0:
+                done[key] = line.units
+                if line.is_shipped:
+                    done[*key[:2], -1] = excess
+        return done
 
     def left(self, done: Totals) -> Totals:
         return {key: line.units - done.get(key, 0) for key, line in self.lines.items()}

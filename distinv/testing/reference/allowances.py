@@ -57,10 +57,12 @@ def left(state: State, seq: int, until: float = inf) -> Parts:
     """Return the units of a command that were not reversed after the command at `until`."""
     totals = [done for by_seq, done in state.undone.get(seq, ()) if by_seq <= until]
     done = totals[-1] if totals else {}
-    return {
+    rest = {
         part: 0 if done is None else size - done.get(part, 0)
         for part, size in sizes(state, seq).items()
     }
+    # Protocol 3 booked the reversals of both parts of a level against the shipped one.
+    return {at: max(0, units + min(0, rest.get((at[0], True), 0))) for at, units in rest.items()}
 
 
 def completed_by(state: State, seq: int) -> int | None:
@@ -84,7 +86,7 @@ def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
     for other in new:
         now, whole = left(state, other), sizes(state, other)
         rest = {at: min(whole[at], now[at] + new[other][at] - old[other][at]) for at in now}
-        if any(rest[at] < min(0, now[at]) for at in now):
+        if any(rest[at] < 0 for at in now):
             raise Rejection("quantity_exceeded", shortages=[])
         if rest != now:
             leave(state, other, rest)
