@@ -29,6 +29,10 @@ class Shop(InventoryStore):
         self.time.now_us += 2 * minutes * 60_000_000
         return datetime_of(self.time.now_us) - timedelta(minutes=minutes)
 
+    def archive_to(self, seq):
+        archive = Archive(seq, fingerprint(self.machine.last_record(seq)), 0, 40)
+        run_now(backend_of(self).send(together((archive,), None), None))
+
     @property
     def mugs(self):
         return self.level("MUG").on_hand
@@ -276,10 +280,9 @@ def test_reversal_of_a_stocktake_searches_only_the_levels_that_have_moved(shop):
 
 def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
     before = shop.moment()
-    record = shop.machine.last_record(shop.purchase({"MUG": 5}).seq)
+    sale = shop.purchase({"MUG": 5})
     after = shop.moment(minutes=10_000)
-    archive = Archive(record.seq, fingerprint(record), 0, 40)
-    run_now(backend_of(shop).send(together((archive,), None), None))
+    shop.archive_to(sale.seq)
     shop.purchase({"MUG": 1})
     with pytest.raises(Rejected, match="archived or lost"):
         count(19, before)
@@ -292,12 +295,11 @@ def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
 def test_back_dated_correction_does_not_date_an_archived_mistake(shop, count):
     long_ago = shop.moment()
     count(20)
-    mistake = shop.machine.last_record(shop.receive({"MUG": 6}).seq)
+    mistake = shop.receive({"MUG": 6})
     shop.moment(minutes=10_000)
     second = count(30)
     shop.reverse(mistake.seq, occurred_at=long_ago)
-    archive = Archive(mistake.seq, fingerprint(mistake), 0, 40)
-    run_now(backend_of(shop).send(together((archive,), None), None))
+    shop.archive_to(mistake.seq)
     with pytest.raises(Rejected):  # Nothing shows whether the first count saw the mistake.
         shop.reverse(second)
     assert shop.mugs == 30
@@ -398,6 +400,45 @@ def test_protocol_3_reversal_of_more_than_was_shipped_leaves_nothing_to_return()
     returned = outcome(log.send(session, 5, calls.reverse(3, location="main")))
     assert returned.reason == Reason.NOT_RETURNABLE
     assert outcome(log.send(session, 6, calls.reverse(3))).levels[0].on_hand == 9
+
+
+@pytest.mark.parametrize(("received", "sold"), [(6, 2), (2, 6)])
+def test_partial_undo_restores_only_the_units_that_it_moves(shop, received, sold):
+    both = shop.execute([calls.receive({"MUG": received}), calls.purchase({"MUG": sold})])
+    shop.reverse(shop.reverse(both), {"MUG": 2})
+    shop.reverse(both)
+    assert shop.mugs == 20
+
+
+def test_part_that_equals_the_net_change_is_not_the_whole_command(shop, count):
+    late = calls.receive({"MUG": 2}, occurred_at=shop.moment())
+    count(20)
+    both = shop.execute([late, calls.purchase({"MUG": 5})])
+    with pytest.raises(Rejected, match="ambiguous"):
+        shop.reverse(both, {"MUG": 3}, reason="correction")
+    shop.reverse(both)
+    assert shop.mugs == 20
+
+
+def test_archived_sale_cannot_be_returned_twice(shop):
+    sale = shop.purchase({"MUG": 5})
+    shop.moment(minutes=10_000)
+    undo = shop.reverse(shop.reverse(sale, reason="returned"))
+    second = shop.reverse(sale, reason="returned")
+    shop.archive_to(sale.seq)
+    with pytest.raises(Rejected, match="archived or lost"):
+        shop.reverse(undo)
+    shop.reverse(second)
+    assert shop.mugs == 15
+
+
+def test_partly_undone_write_off_of_an_archived_sale_has_nothing_left(shop):
+    sale = shop.purchase({"MUG": 5})
+    shop.moment(minutes=10_000)
+    shop.reverse(write_off := shop.reverse(sale, restock=False), {"MUG": 2})
+    shop.archive_to(sale.seq)
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(write_off)
 
 
 def test_write_off_from_a_command_that_received_more_is_reversed_unit_by_unit(shop):

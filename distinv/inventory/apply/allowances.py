@@ -11,6 +11,7 @@ drop them together with their commands.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from distinv.inventory.apply.timeline import Timeline
@@ -142,23 +143,30 @@ class Allowance:
     def give_back(self, before: Totals, after: Totals) -> list[Reversed | PartlyReversed]:
         """Undo the command's use of other allowances, as far as its own totals have now grown."""
         transaction, own = self._transaction, self.record.seq
-        if not (seqs := _reversed_by(self.record)):
+        if not (seqs := _reversed_by(self.record.effects)):
             return []
         pools = self._pool(before), self._pool(after)
         places = {key[0]: key[1] for key, line in self.lines.items() if not line.is_shipped}
-        levels = {key[:2] for key, line in self.lines.items() if not line.is_shipped}
+        levels = {
+            key[:2]: each.direction for key, each in self.lines.items() if not each.is_shipped
+        }
+        # An allowance that this command gave back may have been used since.
+        given = _reversed_by([each for each in self.record.effects if not each.lines])
+        if pools[0] != pools[1] and not all(map(self._record, given)):
+            raise OperationRejected(Reason.HISTORY_MISSING, *min(levels))
         stored = []
         for record in filter(None, map(self._record, seqs)):
             _charge(transaction, record)
             other = Allowance(transaction, record)
             earlier, later, now = other.done(own - 1), other.done(own), other.done(transaction.seq)
-            new, depth = dict(now), len(seqs.keys() & _reversed_by(record))
+            new, depth = dict(now), len(seqs.keys() & _reversed_by(record.effects))
             for key, line in other.lines.items():
                 used = later.get(key, 0) - earlier.get(key, 0)
                 # A return may have put the goods at another location.
                 source = key[0], key[1] if key[:2] in levels else places.get(key[0], "")
-                step = depth, used > 0
-                if share := pools[1].take(source, step, used) - pools[0].take(source, step, used):
+                is_opposed = used * line.direction * levels.get(source, 0) > 0
+                taken = [pool.take(source, depth, used, is_opposed=is_opposed) for pool in pools]
+                if share := taken[1] - taken[0]:
                     new[key] = max(0, now.get(key, 0) - share)
                     if new[key] > line.units:
                         raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
@@ -181,18 +189,24 @@ class _Pool(NamedTuple):
     """The units by level, or None for all."""
     taken: Counter[object]
 
-    def take(self, level: tuple[str, str], step: object, wanted: int) -> int:
-        """Take as much of a signed quantity as is left."""
+    def take(self, level: tuple[str, str], depth: int, wanted: int, *, is_opposed: bool) -> int:
+        """Take as much of a signed quantity as is left.
+
+        Units that moved against the level's net change are only undone with the whole reversal.
+        """
         if self.units is None:
             return wanted
+        if is_opposed:
+            return 0
+        step = depth, wanted > 0
         share = min(abs(wanted), self.units.get(level, 0) - self.taken[level, step])
         self.taken[level, step] += share
         return share if wanted > 0 else -share
 
 
-def _reversed_by(record: Record) -> dict[int, None]:
-    """Return the seqs whose totals a command has changed, in order."""
-    subjects = [each.subject for each in record.effects]
+def _reversed_by(effects: Iterable[Effect]) -> dict[int, None]:
+    """Return the seqs whose totals the effects have changed, in order."""
+    subjects = [each.subject for each in effects]
     return {each.seq: None for each in subjects if isinstance(each, Reversed | PartlyReversed)}
 
 

@@ -67,8 +67,8 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     if is_new and of_sale:
         _withdraw_correction(transaction, operation, allowance)
     done = allowance.done(transaction.seq)
-    if not any((left := allowance.left(done)).values()):
-        by_seq = tables.ledger.reverser_of(record.seq) or 0
+    left = allowance.left(done)
+    if not any(left.values()) and (by_seq := tables.ledger.reverser_of(record.seq)):
         raise OperationRejected(Reason.ALREADY_REVERSED, record.seq, by_seq)
     about, is_return = operation.about, False
     if transaction.protocol >= Since.ORDERS:
@@ -107,7 +107,7 @@ def _correct(
     """Book a correction, so that the levels are as if the mistake had never been entered."""
     timeline = Timeline.of(transaction)
     mistake = timeline.index(allowance.record)
-    is_last = has_counts and allowance.is_completed_by(total)
+    is_last = allowance.is_completed_by(total)
     changes: dict[LevelCell, counting.Change] = {}
     for cell, delta in deltas.items():
         events = timeline.correction(mistake, key_of(cell), delta, is_last=is_last)

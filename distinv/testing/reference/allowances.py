@@ -82,6 +82,10 @@ def leave(state: State, seq: int, rest: Parts) -> None:
 
 def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
     """Restore the allowances that a command used, as far as it has now been reversed itself."""
+    effects = state.history[seq]
+    given = Counter(effects.undone) - Counter(at for at, units in effects.unmoved if units)
+    if {*given} - {*state.history} and any(before[at] != after[at] for at in after if not at[1]):
+        raise Rejection("rejected")
     old, new = _given_back(state, seq, before), _given_back(state, seq, after)
     for other in new:
         now, whole = left(state, other), sizes(state, other)
@@ -99,13 +103,14 @@ def _given_back(state: State, seq: int, rest: Parts) -> dict[int, Parts]:
     by_sku = {key[0]: key for key in done}
     result: dict[int, Parts] = {at: {} for at in state.history[seq].undone if at in state.history}
     for other, shares in result.items():
-        later = left(state, other, seq)
+        later, moved, own = left(state, other, seq), parts(state, other), parts(state, seq)
         depth = len({*state.history[other].undone} & {*state.history[seq].undone})
         for part, earlier in left(state, other, seq - 1).items():
             # A return may have put the goods at another location.
             key = part[0] if part[0] in done else by_sku.get(part[0][0], part[0])
             used, sign = abs(earlier - later[part]), 1 if earlier > later[part] else -1
-            share = used if is_whole else min(used, pools[depth, sign][key])
+            is_opposed = sign * moved[part] * own.get((key, False), 0) > 0
+            share = used if is_whole else 0 if is_opposed else min(used, pools[depth, sign][key])
             pools[depth, sign][key] -= share
             shares[part] = sign * share
     return result

@@ -79,7 +79,7 @@ def reverse(
     if is_new and is_sale(original) and state.about["reason"] == "returned":
         _replace_correction(state, seq, lines)
     left = allowances.left(state, seq)
-    if moved and not any(left.values()):
+    if moved and not any(left.values()) and allowances.completed_by(state, seq):
         raise Rejection("already_exists")
     if not moved or (is_elsewhere and not of_sale):
         raise Rejection("invalid_request")
@@ -153,7 +153,10 @@ def _undoing(
     outranked = [a for a in counts for b in counts if a[:2] == b[:2] and a.step < b.step]
     instants = tuple({at for each in events if each.count not in outranked for at in each.instants})
     part = Event(delta, instants, corrects=(link, *[at for each in events for at in each.corrects]))
-    if not (rest := delta + sum(each.delta for each in events)):
+    entries = matching(state.history[seq].entries, sku=key[0], location=key[1])
+    sold = -sum(each["delta"] for each in entries if each["kind"] in sale_kinds())
+    is_one_side = sold > max(delta, 0) and not counts and not is_last
+    if not (rest := delta + sum(each.delta for each in events)) and not is_one_side:
         return whole
     is_withdrawn = is_last and any(each.count for each in events)
     return [*whole, evolve(part, delta=rest)] if is_withdrawn else [part]
