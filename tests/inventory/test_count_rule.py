@@ -1,7 +1,9 @@
 """A level is its latest valid count plus the later movements, or the call is rejected."""
 
+from contextlib import suppress
 from datetime import timedelta
 from itertools import permutations, product
+from random import Random
 from unittest.mock import patch
 
 import pytest
@@ -416,8 +418,54 @@ def test_part_that_equals_the_net_change_is_not_the_whole_command(shop, count):
     both = shop.execute([late, calls.purchase({"MUG": 5})])
     with pytest.raises(Rejected, match="ambiguous"):
         shop.reverse(both, {"MUG": 3}, reason="correction")
+    shop.reverse(shop.reverse(both))
     shop.reverse(both)
     assert shop.mugs == 20
+
+
+def test_partial_undo_of_a_reversal_that_moved_nothing_restores_nothing(shop):
+    both = shop.execute([calls.receive({"MUG": 4}), calls.purchase({"MUG": 4})])
+    shop.reverse(shop.reverse(both), {"MUG": 3})
+    with pytest.raises(AlreadyExists):
+        shop.reverse(both)
+
+
+def test_undone_exchange_can_only_be_redone_as_a_whole(shop):
+    delivery = shop.receive({"MUG": 4})
+    exchange = shop.execute([calls.reverse(delivery.seq, {"MUG": 1}), calls.purchase({"MUG": 3})])
+    undo = shop.reverse(exchange)
+    with pytest.raises(Rejected, match="Use adjust"):
+        shop.reverse(undo, {"MUG": 1})
+    for each in (undo, exchange, delivery):
+        shop.reverse(each)
+    assert shop.mugs == 20
+
+
+def drift_after_reversing_everything(shop, seed):
+    """Book and partly reverse at random, and then reverse the rest of every booking."""
+    random, bookings, seqs = Random(seed), [], []
+    before = shop.receive({"MUG": 1000}).levels[0].on_hand
+    for _ in range(14):
+        kinds = random.choices([calls.receive, calls.purchase], k=random.choice([0] * 6 + [1, 2]))
+        steps = [kind({"MUG": random.randint(1, 5)}) for kind in kinds]
+        if seqs and (not steps or random.random() < 0.5):
+            lines = random.choice([None, {"MUG": random.randint(1, 3)}])
+            steps.append(calls.reverse(random.choice(seqs[-3:]), lines))
+        with suppress(Rejected):
+            seqs += [shop.execute(steps).seq] if steps else []
+            bookings += seqs[-1:] if kinds else []
+    for seq in reversed(bookings):
+        with suppress(AlreadyExists):
+            shop.reverse(seq)
+    return shop.mugs - before
+
+
+def test_reversing_the_rest_of_every_booking_restores_the_level(shop):
+    drifts = set()
+    for seed in [*range(20), 81, 281, 763, 811, 1451]:
+        with suppress(Rejected):  # A later booking may have used what a reversal needs.
+            drifts.add(drift_after_reversing_everything(shop, seed))
+    assert drifts == {0}
 
 
 def test_archived_sale_cannot_be_returned_twice(shop):
@@ -426,7 +474,7 @@ def test_archived_sale_cannot_be_returned_twice(shop):
     undo = shop.reverse(shop.reverse(sale, reason="returned"))
     second = shop.reverse(sale, reason="returned")
     shop.archive_to(sale.seq)
-    with pytest.raises(Rejected, match="archived or lost"):
+    with pytest.raises(Rejected, match="Use adjust"):
         shop.reverse(undo)
     shop.reverse(second)
     assert shop.mugs == 15

@@ -18,6 +18,7 @@ from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import (
+    NON_MOVING_KINDS,
     Effect,
     PartlyReversed,
     Record,
@@ -150,10 +151,8 @@ class Allowance:
         levels = {
             key[:2]: each.direction for key, each in self.lines.items() if not each.is_shipped
         }
-        # An allowance that this command gave back may have been used since.
-        given = _reversed_by([each for each in self.record.effects if not each.lines])
-        if pools[0] != pools[1] and not all(map(self._record, given)):
-            raise OperationRejected(Reason.HISTORY_MISSING, *min(levels))
+        if pools[0] != pools[1]:
+            self._check_redo(is_whole=pools[1].units is None)
         stored = []
         for record in filter(None, map(self._record, seqs)):
             _charge(transaction, record)
@@ -164,7 +163,9 @@ class Allowance:
                 used = later.get(key, 0) - earlier.get(key, 0)
                 # A return may have put the goods at another location.
                 source = key[0], key[1] if key[:2] in levels else places.get(key[0], "")
-                is_opposed = used * line.direction * levels.get(source, 0) > 0
+                twin, net = (*key[:2], -key[2]), levels.get(source, 0)
+                has_twin = later.get(twin, 0) != earlier.get(twin, 0)
+                is_opposed = used * line.direction * net > 0 if net else has_twin
                 taken = [pool.take(source, depth, used, is_opposed=is_opposed) for pool in pools]
                 if share := taken[1] - taken[0]:
                     new[key] = max(0, now.get(key, 0) - share)
@@ -173,6 +174,32 @@ class Allowance:
             if new != now:
                 stored.append(other.store(new))
         return stored
+
+    def _check_redo(self, *, is_whole: bool) -> None:
+        """Reject the reversal of an undo if its effect on other allowances cannot be traced.
+
+        Which units of a mixed reversal count as undone depends on the order of the undos. They
+        can therefore only be reversed as a whole, and newest first.
+        """
+        own, effects = self.record.seq, self.record.effects
+        given = _reversed_by([each for each in effects if not each.lines])
+        if given and not is_whole and _is_mixed_reversal(self.record):
+            raise OperationRejected(Reason.REDO_UNCERTAIN, own, own)
+        for seq in _reversed_by(effects):
+            record = self._record(seq)
+            if record is None and seq in given:  # Another return may have used it since.
+                raise OperationRejected(Reason.REDO_UNCERTAIN, own, seq)
+            if record and _is_mixed_reversal(record):
+                other = Allowance(self._transaction, record)
+                times = own - 1, own, self._transaction.seq
+                earlier, later, now = [other._pool(other.done(at)) for at in times]
+                if earlier != later and not (is_whole and later == now):
+                    raise OperationRejected(Reason.REDO_UNCERTAIN, own, seq)
+
+    def split_levels(self, wanted: Totals) -> set[tuple[str, str]]:
+        """Return the levels with two lines that a reversal does not take completely."""
+        partial = [key for key, line in self.lines.items() if wanted.get(key) != line.units]
+        return {key[:2] for key in partial if (*key[:2], -key[2]) in self.lines}
 
     def _pool(self, done: Totals) -> _Pool:
         own = {key: done.get(key, 0) for key, line in self.lines.items() if not line.is_shipped}
@@ -208,6 +235,13 @@ def _reversed_by(effects: Iterable[Effect]) -> dict[int, None]:
     """Return the seqs whose totals the effects have changed, in order."""
     subjects = [each.subject for each in effects]
     return {each.seq: None for each in subjects if isinstance(each, Reversed | PartlyReversed)}
+
+
+def _is_mixed_reversal(record: Record) -> bool:
+    """Return whether a command has a reversal and another movement, as an exchange does."""
+    ignored = {*NON_MOVING_KINDS, Kind.ALREADY_COUNTED}
+    kinds = [each.kind for each in record.effects if each.lines and each.kind not in ignored]
+    return Kind.REVERSE in kinds and len(kinds) > 1
 
 
 def _moved(record: Record) -> Counter[tuple[str, str]]:

@@ -80,6 +80,7 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     is_movement = is_return or isinstance(about.occurred, NeverLate)
     has_counts = not of_sale and any(each.recounts or is_count(each) for each in record.effects)
     if is_new and (has_counts or not is_movement):
+        _check_parts(transaction, record, deltas, allowance.split_levels(wanted))
         _correct(transaction, allowance, about, deltas, total, has_counts=has_counts)
     else:
         if not is_new:
@@ -93,6 +94,19 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
         timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked or None)
     for subject in allowance.give_back(done, total) if is_new else ():
         transaction.record(Kind.REVERSE, about, subject=subject)
+
+
+def _check_parts(
+    transaction: Transaction, record: Record, deltas: Deltas, split: set[tuple[str, str]]
+) -> None:
+    """Reject a part that equals a level's net change, where reading it as the whole is wrong."""
+    timeline = Timeline.of(transaction)
+    for cell in [each for each in deltas if key_of(each) in split] if split else ():
+        events = timeline.events(timeline.index(record), key_of(cell))
+        times = {at.time_us for each in events if each.delta for at in each.moments}
+        is_net = deltas[cell] == -sum([each.delta for each in events])
+        if is_net and (len(times) > 1 or any(each.overwrites for each in events)):
+            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
 
 
 def _correct(

@@ -23,7 +23,6 @@ from distinv.inventory.protocol.history import (
     LATE_KINDS,
     NON_MOVING_KINDS,
     RETURNED,
-    SALE_KINDS,
     Counted,
     Effect,
     LineEffect,
@@ -253,13 +252,7 @@ class Timeline:
         """
         events = self.events(booking, key, depth)
         whole = [Event(-each.delta, each.moments, -each.overwrites, each.count) for each in events]
-        rest = delta + sum([each.delta for each in events])
-        has_counts = any(each.count for each in events)
-        sold = -sum(
-            [each.row.delta for each in booking.lines[key] if each.effect.kind in SALE_KINDS]
-        )
-        # Where goods both arrived and were sold, a part of either can equal the net change.
-        if not rest and (is_last or has_counts or sold <= max(delta, 0)):
+        if not (rest := delta + sum([each.delta for each in events])):
             return whole[::-1]
         self.charge(sum([len(each.moments) for each in events]))
         # Of several counts at one instant, a part can only mean the one that prevailed.
@@ -270,7 +263,7 @@ class Timeline:
             each for each in events if not each.count or each.count.step == last[each.count[:2]]
         ]
         moments = tuple(dict.fromkeys([moment for each in meant for moment in each.moments]))
-        if is_last and has_counts:
+        if is_last and any(each.count for each in events):
             return [*whole[::-1], Event(rest, moments)]
         return [Event(delta, moments)]
 

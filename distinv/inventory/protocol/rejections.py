@@ -324,6 +324,12 @@ class Reason(IntEnum):
         "{!r} has been counted at {!r} since this sale, but it may have left from {!r}. Name the "
         "location that it left from.",
     )
+    REDO_UNCERTAIN = (
+        106,
+        Rejected,
+        "Seq {} undid a reversal. It cannot be reversed like this, because seq {} is archived or "
+        "has several movements. Use adjust instead.",
+    )
 
 
 SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW

@@ -82,9 +82,9 @@ def leave(state: State, seq: int, rest: Parts) -> None:
 
 def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
     """Restore the allowances that a command used, as far as it has now been reversed itself."""
-    effects = state.history[seq]
-    given = Counter(effects.undone) - Counter(at for at, units in effects.unmoved if units)
-    if {*given} - {*state.history} and any(before[at] != after[at] for at in after if not at[1]):
+    own = [at for at in after if not at[1]]
+    is_part = any(after[at] for at in own)
+    if any(before[at] != after[at] for at in own) and not _is_traceable(state, seq, is_part):
         raise Rejection("rejected")
     old, new = _given_back(state, seq, before), _given_back(state, seq, after)
     for other in new:
@@ -96,6 +96,26 @@ def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
             leave(state, other, rest)
 
 
+def _is_traceable(state: State, seq: int, is_part: bool) -> bool:
+    effects = state.history[seq]
+    given = Counter(effects.undone) - Counter(at for at, units in effects.unmoved if units)
+    for other in {*effects.undone} & {*state.history}:
+        earlier, later, now = [
+            [units for at, units in left(state, other, until).items() if not at[1]]
+            for until in (seq - 1, seq, inf)
+        ]
+        is_exact = earlier == later or (later == now and not is_part)
+        if _is_mixed_reversal(state.history[other]) and not is_exact:
+            return False
+    return {*given} <= {*state.history} and not (given and is_part and _is_mixed_reversal(effects))
+
+
+def _is_mixed_reversal(effects: Effects) -> bool:
+    kinds = {each["kind"] for each in effects.entries} - {"already_counted"}
+    reversals = [seq for seq, units in effects.unmoved if units]
+    return "reverse" in kinds and (len(kinds) > 1 or len(reversals) > 1)
+
+
 def _given_back(state: State, seq: int, rest: Parts) -> dict[int, Parts]:
     done = {at[0]: size - rest[at] for at, size in sizes(state, seq).items() if not at[1]}
     is_whole = not any(rest[key, False] for key in done)
@@ -105,11 +125,13 @@ def _given_back(state: State, seq: int, rest: Parts) -> dict[int, Parts]:
     for other, shares in result.items():
         later, moved, own = left(state, other, seq), parts(state, other), parts(state, seq)
         depth = len({*state.history[other].undone} & {*state.history[seq].undone})
-        for part, earlier in left(state, other, seq - 1).items():
+        for part, earlier in (before := left(state, other, seq - 1)).items():
             # A return may have put the goods at another location.
             key = part[0] if part[0] in done else by_sku.get(part[0][0], part[0])
             used, sign = abs(earlier - later[part]), 1 if earlier > later[part] else -1
-            is_opposed = sign * moved[part] * own.get((key, False), 0) > 0
+            twin, net = (part[0], not part[1]), own.get((key, False), 0)
+            has_twin = before.get(twin) != later.get(twin)
+            is_opposed = sign * moved[part] * net > 0 if net else has_twin
             share = used if is_whole else 0 if is_opposed else min(used, pools[depth, sign][key])
             pools[depth, sign][key] -= share
             shares[part] = sign * share

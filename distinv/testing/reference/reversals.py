@@ -96,6 +96,7 @@ def reverse(
         for key in (deltas if has_counts or not is_movement else ())
     }
     if is_new and events:
+        _check_parts(state, seq, wanted, deltas)
         _correct(state, deltas, events, has_counts)
     else:
         moments = _when(original) if events else None
@@ -114,6 +115,20 @@ def reverse(
     allowances.leave(state, seq, rest)
     if is_new:
         allowances.give_back(state, seq, left, rest)
+
+
+def _check_parts(state: State, seq: int, wanted: Parts, deltas: Quantities) -> None:
+    """Reject a part of a mixed level that the ledger could not tell from the whole."""
+    sizes = allowances.sizes(state, seq)
+    for key, delta in deltas.items():
+        both = {(key, True), (key, False)}
+        if both <= sizes.keys() and any(wanted.get(at) != sizes[at] for at in both):
+            booking = next(each for each in state.bookings[key] if each.seq == seq)
+            events = [readable(state, each) for each in booking.events]
+            times = {at.time_us for each in events if each.delta for at in each.instants}
+            is_mixed = len(times) > 1 or any(each.overwrites for each in events)
+            if is_mixed and delta == -sum(each.delta for each in events):
+                raise Rejection("rejected")
 
 
 def _has_counts(effects: Effects) -> bool:
@@ -153,10 +168,7 @@ def _undoing(
     outranked = [a for a in counts for b in counts if a[:2] == b[:2] and a.step < b.step]
     instants = tuple({at for each in events if each.count not in outranked for at in each.instants})
     part = Event(delta, instants, corrects=(link, *[at for each in events for at in each.corrects]))
-    entries = matching(state.history[seq].entries, sku=key[0], location=key[1])
-    sold = -sum(each["delta"] for each in entries if each["kind"] in sale_kinds())
-    is_one_side = sold > max(delta, 0) and not counts and not is_last
-    if not (rest := delta + sum(each.delta for each in events)) and not is_one_side:
+    if not (rest := delta + sum(each.delta for each in events)):
         return whole
     is_withdrawn = is_last and any(each.count for each in events)
     return [*whole, evolve(part, delta=rest)] if is_withdrawn else [part]
