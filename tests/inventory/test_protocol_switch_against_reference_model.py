@@ -23,7 +23,7 @@ LIMITS_FOR_ARCHIVING = evolve(LIMITS, keys_kept_us=1_000_000)
 
 
 class CountingWorkload(Workload):
-    """Counts, corrections and archives of a single item, which rarely meet by chance."""
+    """Generates counts, corrections and archives for one item, so that they interact often."""
 
     def __init__(self, random):
         self.draw = Draw(random, skus=("C",), locations=(*["main"] * random.choice([1, 6]), "back"))
