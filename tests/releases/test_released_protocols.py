@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import get_args
@@ -17,27 +18,17 @@ from distinv.entry import KIND_SINCE
 from distinv.inventory.protocol.commands import OPERATION_SINCE
 from distinv.server.log.cluster_settings import _COMMAND_SINCE
 from distinv.wire.batch import ClusterSettings, LogCommand
-from distinv.wire.versions import SCHEMA_OF_PROTOCOL, Since
+from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL, Since
 
 HERE = Path(__file__).parent
-LAST = max(RELEASES)
+PINNED = sorted(int(path.stem) for path in (HERE / "protocols").glob("*.json"))
+"""The released protocols. A release is pinned before its commit exists and can be in RELEASES."""
+LAST = PINNED[-1]
+VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))["project"][
+    "version"
+]
 
-UNRELEASED = {
-    "history.Effect.recounts",
-    "history.Effect.is_return",
-    "queries.Failure.reason",
-    "queries.Failure.values",
-    "messages.StoreReport",
-    "messages.ServerInfo.suspect",
-    "messages.StatusReply.store_problem",
-    "messages.StatusReply.repairs",
-    "messages.StatusReply.plugin_failures",
-    "messages.PluginQuery.names",
-    "messages.PluginList.tried",
-    "messages.PluginList.election_problem",
-    "messages.PluginList.multicast_problem",
-    "messages.Beacon.pending_limits",
-}
+UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
@@ -45,8 +36,10 @@ FEATURES = {
     2: "CLAIMS CLUSTER_SETTINGS CODED_REJECTIONS LIMITS_REPORTED REVOCATIONS SIGNALS_AT_ONCE",
     3: "BUNDLES EXTENDED_WINDOW GOODBYE INDEXES KEY_DROPS MARKS NOOP_REQUESTS ORDERS PIPELINING "
     "SWITCHES UNIQUE_SESSIONS UNITS",
+    4: "COUNTED_COMMITS LEADER_VALIDATES LIMIT_CHANGES ONE_COUNT_RULE REJECTIONS_DISCARDABLE "
+    "ROW_CHECKSUMS SHORTAGE_HINTS STATE_COMPARISON UNANIMOUS_BOOTSTRAP",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 
@@ -98,6 +91,33 @@ def today() -> dict:
     return formats()
 
 
+def pinning_problem(version: str, newest: int, pinned: list[int], recorded: list[int]) -> str:
+    """Return the step of "Making a release" in contributing.md that was forgotten, or ""."""
+    if ".dev" not in version:
+        return "" if newest in pinned else f"pin protocol {newest} before releasing {version}"
+    if recorded != pinned:
+        return f"add the commit that released protocol {pinned[-1]} to RELEASES"
+    return ""
+
+
+def test_every_released_protocol_is_pinned() -> None:
+    assert pinning_problem(VERSION, NEWEST_PROTOCOL, PINNED, [*RELEASES]) == ""
+
+
+@pytest.mark.parametrize(
+    ("version", "pinned", "recorded", "expected"),
+    [
+        ("0.2.0", [1], [1], "pin protocol 2 before releasing 0.2.0"),
+        ("0.2.0rc1", [1], [1], "pin protocol 2 before releasing 0.2.0rc1"),
+        ("0.2.0", [1, 2], [1], ""),
+        ("0.3.0.dev0", [1, 2], [1], "add the commit that released protocol 2 to RELEASES"),
+        ("0.2.0.dev0", [1], [1], ""),
+    ],
+)
+def test_pinning_problem_names_the_forgotten_step(version, pinned, recorded, expected) -> None:
+    assert pinning_problem(version, 2, pinned, recorded) == expected
+
+
 @pytest.mark.parametrize("protocol", RELEASES)
 def test_pinned_formats_are_those_of_the_released_source(
     protocol: int, tmp_path_factory: pytest.TempPathFactory
@@ -109,7 +129,7 @@ def test_pinned_formats_are_those_of_the_released_source(
     assert json.loads(printed) == pinned(protocol), "never edit the file of a released protocol"
 
 
-@pytest.mark.parametrize("protocol", RELEASES)
+@pytest.mark.parametrize("protocol", PINNED)
 def test_released_structs_keep_their_tags_fields_and_defaults(protocol: int, today: dict) -> None:
     found = differences(pinned(protocol), today)
     # Release 0.2 gave ranges to the fields of protocol 1.
@@ -133,7 +153,7 @@ def test_additions_since_the_last_release_are_listed(today: dict) -> None:
     )
 
 
-@pytest.mark.parametrize("protocol", RELEASES)
+@pytest.mark.parametrize("protocol", PINNED)
 def test_nothing_is_declared_under_a_released_protocol_that_lacks_it(protocol: int) -> None:
     old = pinned(protocol)
     log_commands = dict.fromkeys(get_args(LogCommand), 1) | _COMMAND_SINCE
@@ -167,5 +187,5 @@ def test_contributor_guide_declares_an_unreleased_protocol() -> None:
 )
 def test_differences_finds_a_change_in_a_nested_struct(change, expected: str) -> None:
     new = pinned(LAST)
-    change(new["@commands.Metadata"])
+    change(new["@declarations.Metadata"])
     assert expected in differences(pinned(LAST), new, LOGGED).values()
