@@ -24,7 +24,7 @@ from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring
-from distinv.wire.messages import ORDERED
+from distinv.wire.messages import ORDERED, DiskSpace
 from distinv.wire.versions import PROTOCOL_VERSIONS
 
 
@@ -72,8 +72,11 @@ CheckCommand = Callable[[bytes], Checked]
 class Stores(SnapshotSink, Protocol):
     """The driver's part in copying and replacing a store."""
 
-    def maker(self, machine: Any) -> Callable[[], SnapshotSource]:
-        """Return a function that copies the store. Only that function runs in a worker thread."""
+    def maker(self, machine: Any, *, verify: bool = False) -> Callable[[], SnapshotSource]:
+        """Return a function that copies the store. Only that function runs in a worker thread.
+
+        With `verify`, the copy is checked as a receiver would check it.
+        """
         ...
 
     def stand_in(self) -> Machine:
@@ -156,6 +159,8 @@ class Context:
     stores: Stores
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
+    disk: DiskSpace | None = None
+    """The space on the server's disk, if known. The driver keeps this up to date."""
 
     # The engine provides the remaining fields.
     node: Sequencer = field(init=False)

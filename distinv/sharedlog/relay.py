@@ -22,6 +22,9 @@ that it reads. To the rest of the server, a serving relay looks like a leader.
    earlier term.
 7. *A batch is abandoned only when no copy of it can still take effect:* either the service rejected
    the only copy as too large, or a later record has ended the batch's term.
+8. *The log is not trimmed under a relay that is catching up.* A relay that waits for a snapshot
+   appends empty records as a sign of life. The others then postpone the next snapshot, until the
+   log has grown by `Limits.log_hold_bytes`.
 """
 
 from __future__ import annotations
@@ -67,6 +70,8 @@ _RECORD_BYTES = 200
 """Approximate storage used by a record in the service, excluding its batch."""
 _SMALL_BATCH_BYTES = 1_000
 """Batches up to this size are never suspected of being too large when an append fails."""
+_CATCHING_UP = 0
+"""The number of a record whose sender is waiting for a snapshot. Other numbers start at 1."""
 _RECOVERY_ADVICE = (
     "This server has stopped, and its data directory holds every command that it acknowledged. "
     "Check that the URL points to the right log. If it does, create a new log from the most "
@@ -159,6 +164,10 @@ class Relay(Sequencer):
 
         self._saving = False
         self._snapshot: SnapshotHead | None = None
+        self._failed_snapshot: SnapshotHead | None = None
+        """The last snapshot that this relay has failed to install."""
+        self._peer_lags_until_us = 0
+        """Log time until which another relay is presumed to be catching up (rule 8)."""
         self._bytes_since_snapshot = 0
         self._snapshot_at = now + timing.compact_us + startup.random.randrange(timing.compact_us)
 
@@ -182,6 +191,8 @@ class Relay(Sequencer):
             times.append(pending.overdue_at)
         if self._may_append:
             times.append(self._announce_at if pending is None else pending.send_at)
+        elif self._may_ask_to_hold:
+            times.append(self._announce_at)
         return min(times)
 
     def is_due(self, now: int) -> bool:
@@ -371,6 +382,14 @@ class Relay(Sequencer):
             return False
         return self.serving or bool(self._lost) or (self._connected and not self.has_backlog)
 
+    @property
+    def _may_ask_to_hold(self) -> bool:
+        """Whether this relay may append a sign of life while it waits for a snapshot (rule 8)."""
+        if self._appending is not None or not self.needs_snapshot:
+            return False
+        # A snapshot that has failed may be unusable, so its successor must not be postponed.
+        return self._snapshot not in (None, self._failed_snapshot)
+
     def _on_end_turn(self, event: events.EndTurn) -> None:
         if not self._following and self.identified:
             self._following = True
@@ -384,6 +403,9 @@ class Relay(Sequencer):
                 self._pending = self._next_record()
             if self._pending is not None and self.now >= self._pending.send_at:
                 self._send(self._pending)
+        elif self._may_ask_to_hold and self.now >= self._announce_at:
+            self._announce_at = self.now + self.timing.beacon_us
+            self._send(_Pending(_CATCHING_UP, self.term, overdue_at=0))
         write = self.durability.take_write(self.log.last_index, self.now)
         if write is not None:
             self.emit(write)
@@ -551,6 +573,8 @@ class Relay(Sequencer):
         self.warnings = warnings
 
     def _on_disconnected(self, event: log_events.Disconnected) -> None:
+        if self.needs_snapshot:
+            self._failed_snapshot = self._snapshot
         self._connected = self.needs_snapshot = False
         self._on_problem(event.problem)
 
@@ -603,6 +627,8 @@ class Relay(Sequencer):
             self._check_clock(record, envelope)
             self._on_own_record(envelope, entry.index)
             return
+        if self._is_catching_up(envelope):
+            self._peer_lags_until_us = entry.time_us + self.members.silence_us
         if entry.ballot.term > term:
             self._serve_from = entry.index
             self._stop_serving()
@@ -610,6 +636,16 @@ class Relay(Sequencer):
             # A new peer does not know this server yet, so announce it soon.
             self._announce_at = min(self._announce_at, self.now + self.timing.retry_us)
             self.emit(events.MembersChanged())
+
+    def _is_catching_up(self, envelope: Envelope) -> bool:
+        """Return whether a record's sender needs records that a new snapshot would trim."""
+        if envelope.number == _CATCHING_UP:
+            return True
+        if self.commit - envelope.read_index <= _BACKLOG_ENTRIES:
+            return False
+        limits = self.limits
+        trimmed_to = self.log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)
+        return envelope.read_index < trimmed_to
 
     def _check_clock(self, record: LogRecord, envelope: Envelope) -> None:
         skew_us = self.timing.max_clock_skew_us
@@ -689,6 +725,7 @@ class Relay(Sequencer):
         self.durability.installed(index)
         self.commit = self.commit_emitted = self.applied = index
         self.needs_snapshot = False
+        self._announce_at = self.now
         self.log_message(f"continuing from a snapshot at entry {index}")
 
     def _on_snapshot_differs(self, event: log_events.SnapshotDiffers) -> None:
@@ -710,6 +747,8 @@ class Relay(Sequencer):
         limits, last = self.limits, self._snapshot
         entries = (self.applied - (0 if last is None else last.position.index)) // rank
         grown = self._bytes_since_snapshot // rank + entries * _RECORD_BYTES
+        if self.time_us < self._peer_lags_until_us and grown * rank < limits.log_hold_bytes:
+            return False  # Rule 8.
         if last is not None and 100 * grown < limits.log_growth_percent * last.size_bytes:
             return False
         return entries >= 2 * limits.log_keep_entries or grown >= 2 * limits.log_keep_bytes

@@ -560,3 +560,27 @@ async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypa
         assert caught.value.seq is not None  # The state machine rejected it.
         seq = (await client.ship({"MUG": 1})).seq
         await until(lambda: all(each.seq == seq for each in machines))
+
+
+async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch):
+    install, heads = driver.Driver.install, []
+
+    async def install_slowly(self, head):
+        heads.append(head)
+        await anyio.sleep(60)
+        await install(self, head)
+
+    monkeypatch.setattr(driver.Driver, "install", install_slowly)
+    async with shop(2, config=short_log()) as (service, cluster, client):
+        log, away = service.logs["shop"], cluster.servers[1]
+        await cluster.crash(away)
+        last = log.last_index
+        await until(lambda: log.trimmed > last)
+        await cluster._group.start(away.live)
+        for _ in range(65):
+            await client.ship({"MUG": 1})
+            await anyio.sleep(1)
+        assert len(heads) == 1
+        assert away.is_leader
+        last = log.last_index
+        await until(lambda: log.trimmed > last)

@@ -63,9 +63,11 @@ class Control:
         self.commits = CommitChecks(context, client_handler)
         self.plugins = plugins
         self.switches = SwitchRequests(context, client_handler, self.admin, plugins)
-        self.disk: DiskSpace | None = None
-        """Disk space of this server. The driver updates this value."""
         self.maintenance = maintenance
+
+    @property
+    def disk(self) -> DiskSpace | None:
+        return self._context.disk
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> StatusReply:
         """Return the status that `distinv status` shows.

@@ -13,6 +13,7 @@ from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob, prepared
 from distinv.server.context import Context
 from distinv.server.store.machine import Machine
+from distinv.server.store.retention import Retention
 from distinv.server.store.snapshot_fetch import SnapshotFetch
 from distinv.server.store.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
@@ -33,6 +34,7 @@ class Maintenance:
         self.sender = SnapshotSender(
             lambda: prepared(context.stores.maker, context.machine), timing, limits
         )
+        self.retention = Retention(context)
         self._endpoint = endpoint = context.endpoint
         self._log = context.log
         self._servers = servers
@@ -117,9 +119,8 @@ class Maintenance:
             node.snapshot_write_id = node.durability.next_write_id
         if node.is_repairing and self.fetch.has_begun:
             return  # The entries after the incoming snapshot will be applied again.
-        floor = self.sender.floor()
-        index = position.index if floor is None else min(position.index, floor)
-        self._step(StoreDurable(index), now)
+        limit = self.retention.compaction_limit(self.sender.floor(), now)
+        self._step(StoreDurable(min(position.index, limit)), now)
 
     def purge(self, index: int) -> None:
         """Make the store durable, and then drop the log up to `index`."""

@@ -97,6 +97,7 @@ class Repair:
 
     def on_report(self, peer: NodeId, report: StoreReport, now: int) -> None:
         self._reports[peer], self.due_at = (report, now), 0
+        self._maintenance.retention.on_progress(peer, report.applied, now)
         if report.rejected and report.rejected == self._maintenance.sender.last_digest:
             self.on_damage(f"{self._node.name_of(peer)} found damage in a snapshot of it")
 

@@ -1,8 +1,7 @@
 """Serve snapshots of this server's store in chunks, without tracking each receiver's progress.
 
 A snapshot is created in a worker thread on the first request and kept for as long as requests
-continue. The log entries after it are kept too; otherwise the receiver would be behind again as
-soon as it had installed the snapshot.
+continue. `retention.py` keeps the log entries after it.
 
 A small request causes a large response, and copying the store is expensive. Both chunks and new
 snapshots are therefore rate-limited, whatever position the receivers report.
@@ -76,6 +75,8 @@ class SnapshotSender:
 
         `base` is the index at which this server's log begins, and `applied` is the store's index.
         """
+        if for_backup:
+            base = 0  # A backup needs no later entries.
         snapshot, chunk_bytes = self._snapshot, self._limits.snapshot_chunk_bytes
         size = min(pull.size or chunk_bytes, chunk_bytes)
         continues = snapshot is not None and pull.digest == snapshot.head.digest
