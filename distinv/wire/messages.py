@@ -407,7 +407,10 @@ class StoreReport(_Message, frozen=True, tag=84):
     withdrawn: bool
     """Whether the sender serves no clients."""
     rejected: Annotated[bytes, Meta(max_length=HASH_BYTES)]
-    """Digest of the last snapshot in which the sender found damage, or empty."""
+    """Digest of the last snapshot in which the sender found damage, or empty.
+
+    The fault may be the sender's own. Protocol 4 takes it as proof, so such servers never get it.
+    """
     abstains: bool = False
     """Whether the sender can take no sample until it gets a snapshot."""
 

@@ -28,6 +28,7 @@ class Since:
     CLAIMS = 2  # Servers check `Request.claims`, and clients understand `permission_denied`.
     LIMITS_REPORTED = 2  # Beacons carry the shared limits.
     BUNDLES = 3  # `Requests` and `Replies`.
+    CHECKS_REJECTIONS = 5  # A rejected snapshot starts a check, and does not condemn its sender.
     EXTENDED_WINDOW = 3  # A link accepts a larger window on long paths.
     GOODBYE = 3
     MARKS = 3  # Replies carry history marks.

@@ -242,6 +242,50 @@ def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server
     assert victim.logged("found damage in a snapshot")
 
 
+def fail_checks(server, count):
+    """Make the next checks of a received snapshot fail, as read errors on the server's disk do."""
+    verify, failures = server.snapshots.verify, iter(range(count))
+
+    def verify_or_fail(head):
+        if next(failures, None) is not None:
+            raise StoreDamaged("the snapshot is damaged: database disk image is malformed")
+        verify(head)
+
+    server.snapshots.verify = verify_or_fail
+
+
+def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
+    shop = Shop(4, late=1, keep=2)
+    *senders, new = shop.servers
+    new.start()
+    fail_checks(new, 3)
+    shop.until(lambda: new.machine.seq == 8, 60 * SECOND)
+    shop.run(15 * SECOND)
+    assert shop.leader.logged("checking this server's store")
+    for server in senders:
+        assert not server.logged("has a damaged store")
+        assert len(server.logged("checking this server's store")) <= 1
+
+
+def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
+    shop = Shop(4, late=1, keep=2, old=3, old_protocol=4)
+    *senders, new = shop.servers
+    new.start()
+    fail_checks(new, 1)
+    shop.until(lambda: new.machine.seq == 8)
+    assert not [each for each in senders if each.logged("found damage in a snapshot")]
+
+
+def test_sender_survives_a_read_error_in_its_snapshot():
+    shop = Shop(4, late=1, keep=2)
+    new, sender = shop.servers[3], shop.leader.engine.maintenance.sender
+    new.start()
+    shop.until(lambda: sender._snapshot is not None)
+    sender._snapshot.close()
+    shop.until(lambda: new.machine.seq == 8)
+    assert new.logged("cannot send a snapshot")
+
+
 def test_server_without_a_store_contributes_the_longest_log():
     shop = Shop(keep=5)
     victim, (behind, absent) = shop.leader, shop.followers

@@ -31,9 +31,8 @@ class Maintenance:
         self._limits = limits
         self._step = context.step
         self._send = context.send
-        self.sender = SnapshotSender(
-            lambda: prepared(context.stores.maker, context.machine), timing, limits
-        )
+        self._context = context
+        self.sender = SnapshotSender(self._prepare_copy, timing, limits)
         self.retention = Retention(context)
         self._endpoint = endpoint = context.endpoint
         self._log = context.log
@@ -80,6 +79,17 @@ class Maintenance:
             )
         self.has_work = self.sender.wanted or machine.checkpoint_due
         return jobs
+
+    def _prepare_copy(self) -> Callable[[], SnapshotSource]:
+        make = partial(self._context.stores.maker, verify=self.sender.must_check)
+        return prepared(make, self._context.machine)
+
+    def on_rejected(self, receiver: NodeId, digest: bytes) -> None:
+        """Check this server's store if the receiver has found damage in a snapshot of it."""
+        if self.sender.on_rejected(digest):
+            self.has_work = True
+            name = self._node.name_of(receiver)
+            self._log(f"{name} found damage in a snapshot; checking this server's store", "warning")
 
     def _copied(self, result: SnapshotSource | StorageError, now: int) -> None:
         if isinstance(result, StorageError):

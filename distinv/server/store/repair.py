@@ -8,12 +8,13 @@ Invariants:
 
 1. A server whose store is lost is withdrawn, and applies nothing. An outvoted store stays lost.
 2. A server whose store is only damaged withdraws only while an intact server can take over.
-3. A store is moved aside only to make room for a snapshot that has passed the full check.
+3. A store is moved aside only to make room for a snapshot that has passed its check.
 4. A repair changes no promise or vote. A snapshot that is not ahead of the commit index leaves the
    journal unchanged, and the server stays withdrawn until it has applied the journal again.
 5. A server that knows its store to be damaged, lost or disputed gives no server a snapshot.
 6. A command is rejected for damage only if no other server can apply its entry. No reply is sent,
    and no server may join, until the store is durable and the entry has left the journal.
+7. Only a server's own check marks its store as damaged. Another server's report just starts one.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from __future__ import annotations
 from typing import Any
 
 from attrs import evolve
+from msgspec.structs import replace
 
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.core.events import Withdraw
@@ -98,8 +100,7 @@ class Repair:
     def on_report(self, peer: NodeId, report: StoreReport, now: int) -> None:
         self._reports[peer], self.due_at = (report, now), 0
         self._maintenance.retention.on_progress(peer, report.applied, now)
-        if report.rejected and report.rejected == self._maintenance.sender.last_digest:
-            self.on_damage(f"{self._node.name_of(peer)} found damage in a snapshot of it")
+        self._maintenance.on_rejected(peer, report.rejected)
 
     def _inspect(self, now: int) -> None:
         """Take a sample if the log is idle, and scrub the next rows."""
@@ -237,8 +238,11 @@ class Repair:
             index, samples, node.is_suspect, node.withdrawn, maintenance.rejected, abstains
         )
         for peer, server in others.items():
-            if endpoint.protocol_of(peer) >= Since.STATE_COMPARISON:
+            protocol = endpoint.protocol_of(peer)
+            if protocol >= Since.CHECKS_REJECTIONS:
                 self._context.send(peer, report, now)
+            elif protocol >= Since.STATE_COMPARISON:
+                self._context.send(peer, replace(report, rejected=b""), now)
             elif server.address and server.role != "unreachable" and not endpoint.connected(peer):
                 endpoint.connect(peer, server.address, now)
 

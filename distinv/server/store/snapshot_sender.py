@@ -15,8 +15,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId, SnapshotHead
+from distinv.errors import StorageError
 from distinv.server.store.snapshot_window import PIECES_PER_CHUNK, WINDOW_CHUNKS
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
@@ -56,8 +58,11 @@ class SnapshotSender:
         """Time until which a server may resume the current snapshot, or need the later entries."""
         self._busy_until: dict[NodeId, int] = {}
         """Recently served receivers, each with the time at which its rate limit is fully reset."""
-        self.last_digest = b""
-        """Digest of the latest snapshot of the current store."""
+        self._unchecked_digest = b""
+        """Digest of the current store's latest snapshot, unless this server has checked that."""
+        self.must_check = False
+        """Whether the next snapshot must pass this server's own check before it is sent."""
+        self._is_checking = False
         self.problem = ""
         """The reason why the last snapshot could not be created, for as long as one is wanted."""
 
@@ -100,9 +105,13 @@ class SnapshotSender:
         self._in_use_until = now + self._timing.client_read_us
         if not for_backup:
             self._server_needs_until = now + self._timing.link_idle_us
-        return SnapshotPart(
-            head, offset, snapshot.read(offset, min(size, head.size_bytes - offset))
-        )
+        try:
+            chunk = snapshot.read(offset, min(size, head.size_bytes - offset))
+        except StorageError as error:
+            self._drop()  # Only the copy is unreadable, so the server keeps running.
+            self.failed(f"cannot send a snapshot: {error}"[:TEXT_CHARS_MAX], now)
+            return SnapshotPart(None, 0, b"", self.problem)
+        return SnapshotPart(head, offset, chunk)
 
     def _may_serve(
         self, receiver: NodeId, size: int, places: int, now: int, *, in_burst: bool
@@ -137,7 +146,23 @@ class SnapshotSender:
     def forget(self) -> None:
         """Discard the snapshot, because the store has been replaced."""
         self._drop()
-        self.wanted, self.last_digest = False, b""
+        self.wanted = False
+        self.must_check = False
+        self._unchecked_digest = b""
+
+    def on_rejected(self, digest: bytes) -> bool:
+        """Handle a receiver's report of damage, and return whether it starts a check.
+
+        The fault may be in the store, in its copy or on the receiver's disk. A fresh copy that this
+        server checks itself tells them apart.
+        """
+        if not digest or digest != self._unchecked_digest:
+            return False
+        self._drop()
+        self._unchecked_digest = b""
+        self.must_check = True
+        self.wanted = True
+        return True
 
     def floor(self) -> int | None:
         """Return the highest index that may be compacted, or None if there is no limit."""
@@ -157,11 +182,16 @@ class SnapshotSender:
             return None
         self.wanted, self._making, self._made_from = False, True, applied
         self._next_snapshot_at = now + self._timing.snapshot_rest_us
+        self._is_checking = self.must_check
         return self._make()
 
     def made(self, snapshot: SnapshotSource, now: int) -> None:
         self._making, self.wanted, self.problem = False, False, ""
-        self._snapshot, self.last_digest = snapshot, snapshot.head.digest
+        self._snapshot = snapshot
+        if self._is_checking:
+            self.must_check = False
+        else:
+            self._unchecked_digest = snapshot.head.digest
         self._requested_at = now
         self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
 
