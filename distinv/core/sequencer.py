@@ -51,6 +51,10 @@ class Startup:
     """Whether the store may hold client commands or sessions."""
     speaks: tuple[int, int] = PROTOCOL_VERSIONS
     boot: int = 0
+    committed: int = 0
+    """Index of an entry in the journal that is known to be committed, although the store may lack
+    it.
+    """
 
 
 class LimitOptions(NamedTuple):
@@ -109,7 +113,7 @@ class Sequencer(ABC):
         self._has_client_data = startup.has_client_data
         self.membership = Membership(self.log)
         self.durability = Durability(self.log.last_index, self.dead_disk_us)
-        self.commit = max(applied, min(1, self.log.last_index))
+        self.commit = max(applied, startup.committed, min(1, self.log.last_index))
         """The commit index. It never decreases, and committed entries are never truncated
         (invariant 8). Entry 1 is always committed, because bootstrap agrees on it before it is
         written.

@@ -63,6 +63,11 @@ class AppliedFile:
         with suppress(OSError):  # Without the lock, readers are merely more cautious.
             fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
+    @property
+    def index(self) -> int:
+        """Index of the last applied entry."""
+        return self._index
+
     def advance(self, index: int, entry_hash: bytes) -> None:
         """Record that an entry has been applied. Raises StorageError.
 

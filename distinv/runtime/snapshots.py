@@ -4,19 +4,18 @@
 `incoming.sqlite3` holds the chunks received so far, and `incoming.head` identifies their snapshot,
 so that the transfer can resume after a restart.
 
-`damaged-1/` holds the first store that a repair replaced, and `damaged-2/` the latest. The file
-`outvoted` exists from the moment when a majority contradicts the store until its replacement.
+The file `outvoted` exists from the moment when a majority contradicts the store until its
+replacement. `kept_stores.py` keeps the stores that were replaced.
 """
 
 from __future__ import annotations
 
 import re
-import shutil
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol, cast
+from typing import NamedTuple, Protocol, cast
 
 import msgspec
 
@@ -25,6 +24,7 @@ from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
 from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import (
@@ -35,8 +35,10 @@ from distinv.inventory.database.snapshot import (
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.runtime import kept_stores
 from distinv.server.context import Stores
 from distinv.server.engine import Engine
+from distinv.server.store.snapshot_fetch import NoRoom
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 
@@ -49,6 +51,18 @@ _RESERVE_BYTES = 16 << 20
 """Minimum space that a snapshot must leave for the journal and the store."""
 
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
+
+
+class HistoryAt(NamedTuple):
+    """The part of a snapshot's history that shows whether it continues a store."""
+
+    last: Record | None
+    """The last accepted command up to the store's seq."""
+    horizon: Horizon
+
+    def ends_with(self, record: Record | None) -> bool:
+        """Return whether `record` is the last command, or both have been archived."""
+        return self.horizon.remaining(self.last) == self.horizon.remaining(record)
 
 
 class Snapshots(Stores, Protocol):
@@ -64,6 +78,10 @@ class Snapshots(Stores, Protocol):
         """Move the closed store out of the way. Raises StorageError."""
         ...
 
+    def keep_contradicted(self) -> None:
+        """Move the closed store to a place from which it is never deleted. Raises StorageError."""
+        ...
+
     def verify(self, head: SnapshotHead) -> None:
         """Verify the received snapshot and make it durable.
 
@@ -71,8 +89,8 @@ class Snapshots(Stores, Protocol):
         """
         ...
 
-    def continues(self, machine: StateMachine) -> bool:
-        """Return whether the verified snapshot contains the last accepted command of `machine`."""
+    def history_at(self, seq: int) -> HistoryAt:
+        """Read the verified snapshot's history at `seq`. Raises StorageError."""
         ...
 
     def install(self, head: SnapshotHead) -> StateMachine:
@@ -94,29 +112,49 @@ class Snapshots(Stores, Protocol):
 def replace_store(
     engine: Engine, snapshots: Snapshots, head: SnapshotHead, now: int, *, from_log: bool = False
 ) -> bool:
-    """Install a verified snapshot and return True, or discard an unusable snapshot and return
-    False.
+    """Install a verified snapshot or discard it, and return whether it was installed.
 
-    Set `from_log` if the snapshot comes from a shared log. A shared log can lose records, so its
-    snapshot is accepted only if it contains the store's last command.
+    Invariant: no snapshot overwrites a command that it lacks. A history can lose commands if a disk
+    is rolled back or a shared log loses records, and the store may then be their only copy. On a
+    shared log (`from_log`), all servers stop. Otherwise the majority has moved on, so the server
+    keeps its store for the operator and follows the majority.
     """
-    differs = False
-    if from_log and head.position.index > engine.node.commit:
-        with suppress(StoreDamaged):
-            differs = not snapshots.continues(cast("StateMachine", engine.machine))
-    if differs:
-        snapshots.discard()
-        engine.on_log_event(SnapshotDiffers(), now)
-    elif engine.wants(head):
-        engine.machine.abandon()
-        if engine.repair.damage:
-            snapshots.set_aside()
-        engine.installed(snapshots.install(head), head, now)
-        return True
-    else:
+    if not engine.wants(head):
         snapshots.discard()
         engine.maintenance.fetch.stop()
-    return False
+        return False
+    try:
+        is_contradicted = _is_contradicted(engine, snapshots, head)
+    except StorageError as error:
+        snapshots.discard()
+        engine.snapshot_rejected(error, now)
+        engine.context.log(f"cannot compare the received snapshot: {error}", "warning")
+        return False
+    if is_contradicted and from_log:
+        snapshots.discard()
+        engine.on_log_event(SnapshotDiffers(), now)
+        return False
+    engine.machine.abandon()
+    if is_contradicted:
+        snapshots.keep_contradicted()
+        engine.context.log(f"this server {engine.maintenance.contradiction()}", "error")
+    elif engine.repair.damage:
+        snapshots.set_aside()
+    engine.installed(snapshots.install(head), head, now)
+    return True
+
+
+def _is_contradicted(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -> bool:
+    """Return whether the snapshot lacks the store's last accepted command."""
+    if head.position.index <= engine.node.commit:
+        return False  # `Engine.wants` has found the snapshot's last entry in this server's log.
+    machine = cast("StateMachine", engine.machine)
+    try:
+        own_last = machine.last_record(machine.seq)
+    except StoreDamaged as damage:
+        engine.repair.on_damage(damage)  # The store is then set aside, not overwritten.
+        return False
+    return not snapshots.history_at(machine.seq).ends_with(own_last)
 
 
 class FileSnapshots:
@@ -176,19 +214,17 @@ class FileSnapshots:
             raise StoreDamaged(f"a majority contradicted the store, as {self._outvoted} records")
 
     def set_aside(self) -> None:
-        data_dir = self.data_dir
-        folder = data_dir / ("damaged-2" if (data_dir / "damaged-1").exists() else "damaged-1")
+        kept_stores.keep_damaged(self.data_dir / STORE_FILE)
         try:
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir()
-            for name in (STORE_FILE, f"{STORE_FILE}-wal"):
-                with suppress(FileNotFoundError):
-                    (data_dir / name).rename(folder / name)
-            sync_directory(folder)
-            sync_directory(data_dir)
             self._outvoted.unlink(missing_ok=True)
         except OSError as error:
-            raise disk_failure(data_dir, error) from error
+            raise disk_failure(self.data_dir, error) from error
+
+    def keep_contradicted(self) -> None:
+        kept_stores.keep_contradicted(self.data_dir / STORE_FILE)
+
+    def contradicted(self) -> list[str]:
+        return [str(folder) for folder in kept_stores.contradicted_stores(self.data_dir)]
 
     # --- incoming -----------------------------------------------------------------------------
 
@@ -200,14 +236,16 @@ class FileSnapshots:
             return None  # There is no transfer that can be resumed.
 
     def begin(self, head: SnapshotHead) -> None:
+        self.discard()
+        self._make_room(head.size_bytes + head.size_bytes // 10)
         try:
-            self.discard()
             self._incoming.touch()
             self._head.write_bytes(msgspec.msgpack.encode(head))
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
 
     def write(self, offset: int, data: bytes) -> None:
+        self._make_room(len(data))  # The disk may have filled up since the transfer began.
         try:
             with self._incoming.open("r+b") as file:
                 file.seek(offset)
@@ -217,6 +255,13 @@ class FileSnapshots:
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
 
+    def _make_room(self, size_bytes: int) -> None:
+        """Raise NoRoom unless that much fits. A full disk would stop the journal and the server."""
+        needed_bytes = size_bytes + self._limits.journal_segment_bytes
+        if shortfall := kept_stores.make_room(self.data_dir, needed_bytes):
+            self.discard()
+            raise NoRoom(f"its own disk has no room for one {shortfall}")
+
     def verify(self, head: SnapshotHead) -> None:
         verify_snapshot(self._incoming, head)
         try:  # Sync here, in a thread, so that the loop does not have to wait for it.
@@ -225,10 +270,13 @@ class FileSnapshots:
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
 
-    def continues(self, machine: StateMachine) -> bool:
-        with closing(open_reader(str(self._incoming), immutable=True)) as database:
-            last = LedgerReader(database).last_record(machine.seq)
-            return _continues(machine, last, read_state(database).horizon)
+    def history_at(self, seq: int) -> HistoryAt:
+        try:
+            with closing(open_reader(str(self._incoming), immutable=True)) as database:
+                last = LedgerReader(database).last_record(seq)
+                return HistoryAt(last, read_state(database).horizon)
+        except SQLITE_ERRORS as error:
+            raise StorageError(f"{self._incoming} cannot be read: {error}") from error
 
     def install(self, head: SnapshotHead) -> StateMachine:
         store = self.data_dir / STORE_FILE
@@ -260,17 +308,8 @@ def _check_room(data_dir: Path) -> None:
         with suppress(OSError):
             size += (data_dir / name).stat().st_size
     needed = size + max(size // 10, _RESERVE_BYTES)
-    with suppress(OSError):  # If the disk is faulty, the copy reports that.
-        if (free := shutil.disk_usage(data_dir).free) < needed:
-            raise StorageError(
-                f"its disk has no room for a copy of the store ({needed / 1e6:,.0f} MB needed, "
-                f"{free / 1e6:,.0f} MB free); free some space in {data_dir}"
-            )
-
-
-def _continues(machine: StateMachine, last: Record | None, horizon: Horizon) -> bool:
-    """Return whether `machine` ends with the record `last`, unless a snapshot has archived both."""
-    return horizon.remaining(last) == horizon.remaining(machine.last_record(machine.seq))
+    if shortfall := kept_stores.make_room(data_dir, needed):
+        raise StorageError(f"its disk has no room for a copy of the store {shortfall}")
 
 
 class MemorySnapshots:
@@ -291,6 +330,7 @@ class MemorySnapshots:
         self._installed: SnapshotHead | None = None
         self._limits = limits
         self._is_outvoted = False
+        self._has_contradicted = False
 
     def maker(self, machine: StateMachine, *, verify: bool = False) -> Callable[[], Snapshot]:
         write = machine.snapshot_writer(Path())
@@ -312,6 +352,12 @@ class MemorySnapshots:
     def set_aside(self) -> None:
         self._is_outvoted = False
 
+    def keep_contradicted(self) -> None:
+        self._has_contradicted = True  # Without a disk, only the alarm can be kept.
+
+    def contradicted(self) -> list[str]:
+        return ["(not kept, because the storage is in memory)"] if self._has_contradicted else []
+
     def resume(self) -> tuple[SnapshotHead, int] | None:
         return None if self._head is None else (self._head, len(self._data))
 
@@ -325,9 +371,9 @@ class MemorySnapshots:
     def verify(self, head: SnapshotHead) -> None:
         self._found = self._open_copy(bytes(self._data), head)
 
-    def continues(self, machine: StateMachine) -> bool:
+    def history_at(self, seq: int) -> HistoryAt:
         assert self._found is not None, "the snapshot has not been verified"
-        return _continues(machine, self._found.last_record(machine.seq), self._found.horizon)
+        return HistoryAt(self._found.last_record(seq), self._found.horizon)
 
     def install(self, head: SnapshotHead) -> StateMachine:
         found, self._found = self._found, None

@@ -87,7 +87,12 @@ class RuntimeContext:
             read_log=resources.storage.read,
         )
         start = Start(
-            resources.recovered, monotonic_us(), resources.damage, resources.remembered, joins
+            resources.recovered,
+            monotonic_us(),
+            resources.damage,
+            resources.remembered,
+            joins,
+            committed=0 if resources.applied is None else resources.applied.index,
         )
         self.engine = resources.engine = Engine(context, start, self.backend)
 

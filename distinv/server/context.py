@@ -83,6 +83,10 @@ class Stores(SnapshotSink, Protocol):
         """Return an empty machine in memory, for a server that has lost its store."""
         ...
 
+    def contradicted(self) -> list[str]:
+        """Return the folders of earlier stores whose commands the cluster's history lacks."""
+        ...
+
     def mark_outvoted(self) -> None:
         """Durably record that the store must not be opened again. Raises StorageError."""
         ...

@@ -75,6 +75,8 @@ class Start:
     """Dissolved clusters that this server belonged to."""
     joins: int = 0
     """Id of the cluster that this server is going to join, or 0."""
+    committed: int = 0
+    """Index of the last entry in the journal that this server is known to have applied."""
 
 
 class Engine:
@@ -519,4 +521,5 @@ def _startup_of(context: Context, start: Start) -> Startup:
         has_client_data=context.machine.has_client_data or bool(start.damage),
         speaks=context.endpoint.speaks,
         boot=context.endpoint.boot,
+        committed=start.committed,
     )

@@ -15,7 +15,7 @@ from distinv.core.events import LogEvent, LogRequest
 from distinv.core.sequencer import Sequencer
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable, StorageError
-from distinv.server.store.snapshot_fetch import SnapshotSink
+from distinv.server.store.snapshot_fetch import NoRoom, SnapshotSink
 from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
@@ -171,6 +171,19 @@ class LogWorker:
             return "the snapshot in the log is larger than Limits.snapshot_bytes_max"
         while self._relay.is_repairing or not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
+        try:
+            if not await self._download(head):
+                return f"a chunk of the log's snapshot is missing. {advice}"
+        except NoRoom as error:
+            return f"this server needs a snapshot, but {error}"
+        # The snapshot will be compared with the store.
+        while self._relay.has_store and self._relay.applied < self._relay.commit:
+            await self._host.sleep(self._timing.tick_us)
+        await self._host.install(head)
+        return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""
+
+    async def _download(self, head: SnapshotHead) -> bool:
+        """Store a snapshot's chunks, and return whether the log has all of them."""
         begun, offset = self._sink.resume() or (None, 0)
         if begun != head or not await self._log.get(snapshots.chunk_name(head, offset)):
             self._sink.begin(head)
@@ -178,14 +191,10 @@ class LogWorker:
         while offset < head.size_bytes:
             chunk = await self._log.get(snapshots.chunk_name(head, offset))
             if not chunk:
-                return f"a chunk of the log's snapshot is missing. {advice}"
+                return False
             self._sink.write(offset, chunk)
             offset += len(chunk)
-        # The snapshot will be compared with the store.
-        while self._relay.has_store and self._relay.applied < self._relay.commit:
-            await self._host.sleep(self._timing.tick_us)
-        await self._host.install(head)
-        return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""
+        return True
 
     async def _wait_for_snapshot(self, problem: str, unusable: SnapshotHead | None) -> None:
         """Wait for a usable snapshot.

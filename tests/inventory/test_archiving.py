@@ -241,7 +241,7 @@ def test_snapshot_with_removed_rows_continues_an_older_store() -> None:
     snapshots.write(0, snapshot.read(0, snapshot.size_bytes))
     snapshots.verify(snapshot.head)
     assert log.machine.last_record(1) is None
-    assert snapshots.continues(older)
+    assert snapshots.history_at(older.seq).ends_with(older.last_record(older.seq))
 
 
 def test_servers_agree_whatever_their_blocks_and_restarts(tmp_path: Path) -> None:

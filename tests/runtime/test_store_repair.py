@@ -9,17 +9,17 @@ from itertools import count
 
 import anyio
 import pytest
-from attrs import evolve
 from cluster_kit import DEADLINE_S, MemoryCluster, eventually, real_time, running, with_timing
+from store_repair_kit import change_level, is_repaired, short_log, stock
 
 from distinv.config import SECOND, Limits
 from distinv.errors import StorageError, StoreDamaged
 from distinv.runtime import driver, snapshots, startup
 from distinv.runtime.maintenance import recovery
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
-from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 pytestmark = pytest.mark.anyio
 
@@ -27,33 +27,6 @@ pytestmark = pytest.mark.anyio
 @pytest.fixture
 def anyio_backend(virtual_time):
     return virtual_time
-
-
-def short_log(directory, *, shared=False, expect=3):
-    config = with_timing(quick(), compact_us=SECOND // 2, beacon_us=SECOND // 2)
-    config = evolve(config, limits=evolve(config.limits, log_keep_entries=4))
-    if shared:
-        log = MemoryLogService(lambda: driver.calendar_us()).open
-        return MemoryCluster(directory, None, config=config, log=log)
-    return MemoryCluster(directory, expect, config=config)
-
-
-async def stock(client, server):
-    await anyio.sleep(2)  # The servers learn each other's versions, in virtual time.
-    await client.put_item("MUG")
-    for _ in range(9):
-        await client.receive({"MUG": 1})
-    await eventually(lambda: server._engine.node.log.base.index > 3)
-
-
-def change_level(store):
-    with closing(sqlite3.connect(store)) as database, database:
-        assert database.execute("UPDATE levels SET on_hand = on_hand + 64").rowcount
-
-
-def is_repaired(server):
-    engine = server._engine
-    return bool(engine.maintenance.repairs) and not engine.node.withdrawn
 
 
 DAMAGES = {
@@ -143,7 +116,7 @@ async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, mo
         async with cluster.server(3) as server:
             machine = server._engine.machine
             await stock(client, server)
-            await eventually(lambda: machine.cluster_settings.protocol == 4)
+            await eventually(lambda: machine.cluster_settings.protocol == NEWEST_PROTOCOL)
             machine.flush()
             assert not machine.has_checksums
             may_verify.set()
@@ -171,7 +144,7 @@ async def test_damage_from_before_an_upgrade_is_found_again_after_a_restart(tmp_
         async with cluster.server(1) as server, cluster.client() as client:
             await eventually(lambda: "damaged" in server._engine.maintenance.problem)
             await client.receive({"MUG": 1})
-            assert server._engine.machine.cluster_settings.protocol == 4
+            assert server._engine.machine.cluster_settings.protocol == NEWEST_PROTOCOL
 
 
 async def test_older_store_gets_no_checksums_until_there_is_room_to_verify_it(
@@ -184,7 +157,10 @@ async def test_older_store_gets_no_checksums_until_there_is_room_to_verify_it(
         await eventually(lambda: "no room for a copy" in caplog.text)
         await client.receive({"MUG": 1})
         machine.flush()
-        assert (machine.cluster_settings.protocol, machine.has_checksums) == (4, False)
+        assert (machine.cluster_settings.protocol, machine.has_checksums) == (
+            NEWEST_PROTOCOL,
+            False,
+        )
         monkeypatch.setattr(snapshots, "_RESERVE_BYTES", 0)
         await eventually(lambda: machine.has_checksums)
 

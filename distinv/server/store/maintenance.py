@@ -100,10 +100,27 @@ class Maintenance:
             self.sender.made(result, now)
 
     def snapshot_problem(self) -> str:
-        """Return the reason why this server cannot send or obtain a snapshot, or ""."""
-        failure = None if self.fetch.source is None else self._failures.get(self.fetch.source)
-        problem = self.sender.problem if failure is None else f"needs a snapshot, but {failure}"
+        """Return a problem with sending, obtaining or installing a snapshot, or ""."""
+        problem = self._fetch_problem() or self.sender.problem or self.contradiction()
         return problem[:TEXT_CHARS_MAX]
+
+    def _fetch_problem(self) -> str:
+        if self.fetch.source is None:
+            return ""
+        failure = self.fetch.lacks_room or self._failures.get(self.fetch.source)
+        return f"needs a snapshot, but {failure}" if failure else ""
+
+    def contradiction(self) -> str:
+        """Describe the stores that a snapshot has contradicted, until the operator removes them."""
+        folders = self._context.stores.contradicted()
+        if not folders:
+            return ""
+        return (
+            "had acknowledged commands that the cluster has lost, probably because the disk of "
+            f"another server was rolled back. Its earlier store is in {', '.join(folders)}. Find "
+            "the commands with `distinv ledger --file`, enter them again, and then move that "
+            "folder out of the data directory"
+        )
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
         """Return whether enough has been written to justify a checkpoint, or whether compaction is
@@ -196,6 +213,8 @@ class Maintenance:
         head, node = self.fetch.complete, self._node
         if head is not None and node.is_repairing and not node.voters:
             return head if head.position.index <= node.durability.durable_index else None
+        if node.has_store and not node.is_repairing and node.applied < node.commit:
+            return None  # The snapshot will be compared with all that this server has committed.
         return head
 
     def reject(self, now: int, *, is_damaged: bool) -> int:

@@ -14,8 +14,13 @@ from typing import NamedTuple, Protocol
 
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId, SnapshotHead
+from distinv.errors import StorageError
 from distinv.server.store.snapshot_window import SnapshotWindow
 from distinv.wire.messages import SnapshotPart, SnapshotPull
+
+
+class NoRoom(StorageError):
+    """A snapshot does not fit on this server's disk. The server keeps running, and tries again."""
 
 
 class SnapshotSink(Protocol):
@@ -26,11 +31,14 @@ class SnapshotSink(Protocol):
         ...
 
     def begin(self, head: SnapshotHead) -> None:
-        """Discard any partial snapshot and start receiving `head`. Raises StorageError."""
+        """Discard any partial snapshot and start receiving `head`.
+
+        Raises NoRoom, or StorageError if the disk has failed.
+        """
         ...
 
     def write(self, offset: int, data: bytes) -> None:
-        """Store the next chunk. Raises StorageError."""
+        """Store the next chunk. Raises NoRoom, or StorageError if the disk has failed."""
         ...
 
 
@@ -71,6 +79,8 @@ class SnapshotFetch:
         self._backoff_until = 0
         self.complete: SnapshotHead | None = None
         """Head of a fully received snapshot that is waiting to be verified and installed."""
+        self.lacks_room = ""
+        """The reason why the last snapshot that was offered did not fit, or ""."""
 
     def want(self, source: NodeId, above: int, now: int) -> None:
         """Start fetching a snapshot from `source`. The snapshot must extend beyond entry
@@ -186,7 +196,13 @@ class SnapshotFetch:
             return (
                 f"offered a snapshot of {head.size_bytes} bytes, which exceeds the limit of {most}"
             )
-        self._take(head, part, now)
+        try:
+            self._take(head, part, now)
+        except NoRoom as error:
+            self.reject(now)
+            self.lacks_room = str(error)
+            return f"offered a snapshot to this server, but {error}"
+        self.lacks_room = ""
         return ""
 
     def _take(self, head: SnapshotHead, part: SnapshotPart, now: int) -> None:

@@ -1,0 +1,73 @@
+"""Stores that a snapshot has replaced, which stay in the data directory for the operator.
+
+`damaged-1/` holds the first store that a repair replaced, and `damaged-2/` the latest. Other
+servers have the same history, so these stores are deleted when their space is needed.
+
+`contradicted-<n>/` holds a store with commands that the cluster's history lacks. It may be their
+only copy, so the server never deletes it.
+"""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+from distinv.inventory.database.file import sync_directory
+from distinv.storage.failures import disk_failure
+
+_FIRST_DAMAGED = "damaged-1"
+_LATEST_DAMAGED = "damaged-2"
+_CONTRADICTED = "contradicted-"
+
+
+def keep_damaged(store: Path) -> None:
+    """Move a closed, damaged store out of the way. Raises StorageError."""
+    folder = store.with_name(_FIRST_DAMAGED)
+    if folder.exists():
+        folder = store.with_name(_LATEST_DAMAGED)
+    shutil.rmtree(folder, ignore_errors=True)
+    _move(store, folder)
+
+
+def keep_contradicted(store: Path) -> None:
+    """Move a closed store to a new folder that is never deleted. Raises StorageError."""
+    folders = (store.with_name(f"{_CONTRADICTED}{number}") for number in count(1))
+    _move(store, next(folder for folder in folders if not folder.exists()))
+
+
+def contradicted_stores(data_dir: Path) -> list[Path]:
+    """Return the folders that `keep_contradicted` has created and the operator has not removed."""
+    try:
+        return sorted(data_dir.glob(f"{_CONTRADICTED}*"))
+    except OSError:
+        return []
+
+
+def _move(store: Path, folder: Path) -> None:
+    try:
+        folder.mkdir()
+        for name in (store.name, f"{store.name}-wal"):
+            with suppress(FileNotFoundError):
+                store.with_name(name).rename(folder / name)
+        sync_directory(folder)
+        sync_directory(store.parent)
+    except OSError as error:
+        raise disk_failure(store.parent, error) from error
+
+
+def make_room(data_dir: Path, needed_bytes: int) -> str:
+    """Delete damaged stores until `needed_bytes` are free. Return the shortfall in words, or ""."""
+    expendable = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
+    try:
+        while (free_bytes := shutil.disk_usage(data_dir).free) < needed_bytes:
+            if not expendable:
+                return (
+                    f"({needed_bytes / 1e6:,.0f} MB needed, {free_bytes / 1e6:,.0f} MB free); "
+                    f"free some space in {data_dir}"
+                )
+            shutil.rmtree(expendable.pop(0), ignore_errors=True)
+    except OSError:
+        pass  # If the disk is faulty, the write that follows reports that.
+    return ""
