@@ -1,9 +1,12 @@
-"""Archives of a server's earlier data. They stay in the data directory and are never deleted.
+"""Archives of a server's earlier data, which stay in the data directory.
 
 `dissolved-<cluster id>/` holds the server's data from a dissolved cluster, including the complete
 journal. `outdated-<server id>/` holds the outdated data that the server found after its disk was
 rolled back. Each archive has a file `successor`, which names the cluster that the server joins
-next.
+next. The server never deletes these archives.
+
+A server whose journal was lost also leaves `outdated-<server id>/`, with a file `journal-problem`.
+The cluster had all of its commands, so only the latest such archive is kept, while there is room.
 
 A crash during archiving leaves a folder named `dissolving-…/` or `outdating-…/`. The server has
 written no new data at that point. The next process that opens the data directory finishes the
@@ -14,17 +17,21 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.runtime.keyring_file import KEYRING_FILE
-from distinv.server.peers.dissolving import Dissolved, ResetReason
+from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
 from distinv.storage.failures import disk_failure
 from distinv.storage.lock import LOCK_FILE, locked
 
 _BEGUN = re.compile(r"(dissolv|outdat)ing-([0-9a-f]{16})")
 _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
+CONTRADICTED = "contradicted-"
+"""Prefix of the stores that `kept_stores.py` keeps for good. They never move into an archive."""
 _SUCCESSOR = "successor"
+_JOURNAL_PROBLEM = "journal-problem"
 
 
 def set_aside(data_dir: Path, reason: ResetReason) -> None:
@@ -44,11 +51,25 @@ def set_aside(data_dir: Path, reason: ResetReason) -> None:
             successor = folder / _SUCCESSOR
             successor.write_text(f"{reason.successor:016x}\n", "ascii")
             sync_file(successor)
+            if isinstance(reason, Outdated) and reason.journal_problem:
+                _mark_as_lost_journal(folder, reason.journal_problem)
             sync_directory(folder)
             sync_directory(data_dir)
             _finish(data_dir)
     except OSError as error:
         raise disk_failure(data_dir, error) from error
+
+
+def _mark_as_lost_journal(folder: Path, problem: str) -> None:
+    """Make `folder` the only archive of a lost journal."""
+    for earlier in archives_of_lost_journals(folder.parent):
+        shutil.rmtree(earlier, ignore_errors=True)
+    (folder / _JOURNAL_PROBLEM).write_text(f"{problem}\n", "utf-8", "replace")
+
+
+def archives_of_lost_journals(data_dir: Path) -> list[Path]:
+    """Return the archives that may be deleted. Raises OSError."""
+    return [marker.parent for marker in sorted(data_dir.glob(f"outdated-*/{_JOURNAL_PROBLEM}"))]
 
 
 def is_unfinished(data_dir: Path) -> bool:
@@ -81,6 +102,7 @@ def _move_all(data_dir: Path, folder: Path) -> None:
     for name in sorted(os.listdir(data_dir)):
         if (
             name not in (LOCK_FILE, KEYRING_FILE)
+            and not name.startswith(CONTRADICTED)
             and not _BEGUN.fullmatch(name)
             and not _DONE.fullmatch(name)
         ):
@@ -102,9 +124,10 @@ def put_back_us(data_dir: Path) -> int:
     """Return the time when the server last recovered from a disk rollback, or 0 if it never has."""
     latest_ns = 0
     try:
+        lost_journals = archives_of_lost_journals(data_dir)
         for name in os.listdir(data_dir):
             match = _DONE.fullmatch(name)
-            if match is not None and match[1] == "outdat":
+            if match is not None and match[1] == "outdat" and data_dir / name not in lost_journals:
                 latest_ns = max(latest_ns, (data_dir / name).stat().st_mtime_ns)
     except OSError:
         return 0

@@ -15,11 +15,11 @@ from itertools import count
 from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory
+from distinv.runtime.archive import CONTRADICTED, archives_of_lost_journals
 from distinv.storage.failures import disk_failure
 
 _FIRST_DAMAGED = "damaged-1"
 _LATEST_DAMAGED = "damaged-2"
-_CONTRADICTED = "contradicted-"
 
 
 def keep_damaged(store: Path) -> None:
@@ -33,14 +33,14 @@ def keep_damaged(store: Path) -> None:
 
 def keep_contradicted(store: Path) -> None:
     """Move a closed store to a new folder that is never deleted. Raises StorageError."""
-    folders = (store.with_name(f"{_CONTRADICTED}{number}") for number in count(1))
+    folders = (store.with_name(f"{CONTRADICTED}{number}") for number in count(1))
     _move(store, next(folder for folder in folders if not folder.exists()))
 
 
 def contradicted_stores(data_dir: Path) -> list[Path]:
     """Return the folders that `keep_contradicted` has created and the operator has not removed."""
     try:
-        return sorted(data_dir.glob(f"{_CONTRADICTED}*"))
+        return sorted(data_dir.glob(f"{CONTRADICTED}*"))
     except OSError:
         return []
 
@@ -59,15 +59,18 @@ def _move(store: Path, folder: Path) -> None:
 
 def make_room(data_dir: Path, needed_bytes: int) -> str:
     """Delete damaged stores until `needed_bytes` are free. Return the shortfall in words, or ""."""
-    expendable = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
     try:
-        while (free_bytes := shutil.disk_usage(data_dir).free) < needed_bytes:
-            if not expendable:
-                return (
-                    f"({needed_bytes / 1e6:,.0f} MB needed, {free_bytes / 1e6:,.0f} MB free); "
-                    f"free some space in {data_dir}"
-                )
-            shutil.rmtree(expendable.pop(0), ignore_errors=True)
+        if shutil.disk_usage(data_dir).free >= needed_bytes:
+            return ""
+        expendable = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
+        for folder in expendable + archives_of_lost_journals(data_dir):
+            shutil.rmtree(folder, ignore_errors=True)
+            free_bytes = shutil.disk_usage(data_dir).free
+            if free_bytes >= needed_bytes:
+                return ""
     except OSError:
-        pass  # If the disk is faulty, the write that follows reports that.
-    return ""
+        return ""  # If the disk is faulty, the write that follows reports that.
+    return (
+        f"({needed_bytes / 1e6:,.0f} MB needed, {free_bytes / 1e6:,.0f} MB free); free some space "
+        f"in {data_dir}"
+    )

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from distinv.entry import EntryKind, SnapshotHead, decode_voters
-from distinv.errors import StorageError, StoreDamaged
+from distinv.errors import CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime.snapshots import Snapshots
 from distinv.storage.api import BaseRecord, Recovered
@@ -82,9 +82,9 @@ def reconcile(
         return evolve(recovered, base=begun, entries=()), begun
     end = base + len(recovered.entries)
     if position.index > end:
-        raise StorageError(
+        raise CorruptLog(
             f"{where}: the store is at log entry {position.index}, but the journal ends at "
-            f"{end}, so part of the journal is missing. {_ADVICE}."
+            f"{end}, so part of the journal is missing."
         )
     raise StorageError(
         f"{where}: the store and the journal differ at log entry {position.index}, so they "

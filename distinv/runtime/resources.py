@@ -6,6 +6,7 @@ opened again, uninitialized.
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
@@ -17,12 +18,13 @@ from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
 from distinv.entry import EntryKind, decode_voters
-from distinv.errors import ConfigError, StorageError
+from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
 from distinv.runtime.archive import finish, is_unfinished, put_back_us, remembered, set_aside
+from distinv.runtime.journal_repair import repair_journal
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.maintenance.recovery import check_not_interrupted
@@ -32,9 +34,13 @@ from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.server.peers.dissolving import Dissolved, ResetReason
+from distinv.server.peers.lost_journal import LostJournal
 from distinv.sharedlog.urls import ChosenLog
 from distinv.storage.api import Recovered, Storage, StorageContext, StorageFactory
 from distinv.storage.failures import disk_failure
+from distinv.storage.journal import Journal
+from distinv.storage.lock import locked
+from distinv.storage.memory import MemoryStorage
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.keyring import Keyring
 
@@ -111,6 +117,8 @@ class Resources:
     """The `applied` file, or None for an in-memory storage."""
     engine: Engine | None = None
     """The engine that uses these resources."""
+    lost_journal: LostJournal | None = None
+    """Set if the data directory must stay as it is. `storage` and `machine` are then stand-ins."""
 
     def mark_applied(self) -> None:
         """Record how far the engine has applied the log. Raises StorageError."""
@@ -139,15 +147,64 @@ async def open_resources(plan: Plan) -> Resources:
     Raises StorageError or PluginError, or ConfigError if a recovery is in progress.
     """
     check_not_interrupted(plan.data_dir)
-    with blaming("storage"):
-        storage = plan.storage(StorageContext(plan.data_dir, limits=plan.config.limits))
-        try:
-            return await _open_on(plan, storage)
-        except BaseException:
-            storage.close()
-            raise
-        finally:
-            inherit_owner(plan.data_dir)
+    try:
+        with blaming("storage"):
+            storage = _new_storage(plan)
+            try:
+                return await _open_or_close(plan, storage)
+            except CorruptLog as damage:
+                if not isinstance(storage, Journal):
+                    raise
+                return await _open_damaged(plan, storage, damage)
+    finally:
+        inherit_owner(plan.data_dir)
+
+
+def _new_storage(plan: Plan) -> Storage:
+    return plan.storage(StorageContext(plan.data_dir, limits=plan.config.limits))
+
+
+async def _open_or_close(plan: Plan, storage: Storage) -> Resources:
+    try:
+        return await _open_on(plan, storage)
+    except BaseException:
+        storage.close()
+        raise
+
+
+async def _open_damaged(plan: Plan, journal: Journal, damage: CorruptLog) -> Resources:
+    """Repair a closed journal and open the resources, or return stand-ins if it is lost."""
+    limits, log = plan.config.limits, plan.observer_group.log
+    lost = await anyio.to_thread.run_sync(repair_journal, journal, damage, plan.settings, limits)
+    if lost is None:
+        log(f"repaired the damaged journal; check the disk: {damage}", "warning")
+        return await _open_or_close(plan, _new_storage(plan))
+    keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, log)
+    snapshots = FileSnapshots(plan.data_dir, limits)
+    storage = _LockingStandIn(plan.data_dir)
+    return Resources(
+        storage,
+        inline=False,
+        recovered=storage.recover(),
+        machine=snapshots.stand_in(),
+        snapshots=snapshots,
+        remembered=remembered(plan.data_dir),
+        keyring=keyring,
+        lost_journal=lost,
+    )
+
+
+class _LockingStandIn(MemoryStorage):
+    """An empty storage in memory, which keeps other servers out of the data directory."""
+
+    def __init__(self, data_dir: Path) -> None:
+        super().__init__()
+        self._lock = ExitStack()
+        self._lock.enter_context(locked(data_dir))
+
+    def close(self) -> None:
+        super().close()
+        self._lock.close()
 
 
 async def _open_on(plan: Plan, storage: Storage) -> Resources:
@@ -191,10 +248,17 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
     """Open the file that records the last applied log entry.
 
     After a crash, the recorded entry may be ahead of the store. The record is kept if the journal
-    still contains that entry.
+    still contains that entry. Raises CorruptLog if the journal ends before it.
     """
     mark, position = read_mark(data_dir), machine.position
-    floor = max(position.index, recovered.base.position.index if recovered.base else 0)
+    base = recovered.base.position.index if recovered.base else 0
+    end = base + len(recovered.entries)
+    if mark is not None and mark.index > end and recovered.node is not None:
+        raise CorruptLog(
+            f"{data_dir}: the server has applied log entry {mark.index}, but the journal ends at "
+            f"{end}, so part of the journal is missing."
+        )
+    floor = max(position.index, base)
     if mark is None or mark.index <= floor or hash_at(recovered, mark.index) != mark.hash:
         mark = Mark(position.index, position.hash)
     return AppliedFile(data_dir, mark)

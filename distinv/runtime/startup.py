@@ -37,6 +37,7 @@ from distinv.server.peers.identity_check import IdentityCheck
 from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
+from distinv.storage.journal import Journal
 from distinv.transport.addresses import Binding, choose_binding, group_of, own_addresses
 from distinv.transport.api import (
     Address,
@@ -85,6 +86,7 @@ class RuntimeContext:
             check_command=decode_command_untrusted,
             stores=resources.snapshots,
             read_log=resources.storage.read,
+            scrub_log=resources.storage.scrub if isinstance(resources.storage, Journal) else None,
         )
         start = Start(
             resources.recovered,
@@ -93,6 +95,7 @@ class RuntimeContext:
             resources.remembered,
             joins,
             committed=0 if resources.applied is None else resources.applied.index,
+            lost_journal=resources.lost_journal,
         )
         self.engine = resources.engine = Engine(context, start, self.backend)
 

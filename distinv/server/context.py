@@ -20,6 +20,7 @@ from distinv.multicast.api import MulticastFactory
 from distinv.server.store.machine import Machine
 from distinv.server.store.snapshot_fetch import SnapshotSink
 from distinv.server.store.snapshot_sender import SnapshotSource
+from distinv.storage.api import Scrubbed
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
@@ -163,6 +164,8 @@ class Context:
     stores: Stores
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
+    scrub_log: Callable[[], Scrubbed] | None = None
+    """Checks the next part of the journal in a worker thread, if the storage can do that."""
     disk: DiskSpace | None = None
     """The space on the server's disk, if known. The driver keeps this up to date."""
 

@@ -9,6 +9,7 @@ from attrs import define, field
 
 from distinv.core import events
 from distinv.entry import ClusterId, NodeId
+from distinv.errors import CorruptLog
 from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
 from distinv.server.admin.requests import AdminRequests
 from distinv.server.admin.switch_requests import SwitchRequests
@@ -76,7 +77,12 @@ class Effects:
         if entries is None:
             # Entries evicted from memory are durable, but later entries may not be yet.
             last = min(effect.last, node.durability.durable_index)
-            entries = self.context.read_log(first, last, limit)
+            try:
+                entries = self.context.read_log(first, last, limit)
+            except CorruptLog as damage:
+                # The peer asks again, and gets a snapshot once these entries are compacted.
+                self.maintenance.on_unreadable_entries(str(damage), last)
+                return
         bodies = tuple(entries)
         message: Append | PullReply
         if effect.pulled:

@@ -19,6 +19,7 @@ from typing import Any, cast
 import msgspec
 from attrs import frozen
 
+from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
 from distinv.core import events
@@ -39,6 +40,7 @@ from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
 from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
+from distinv.server.peers.lost_journal import LostJournal, Rejoining
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
 from distinv.server.store.machine import Machine
 from distinv.server.store.maintenance import Maintenance
@@ -77,12 +79,15 @@ class Start:
     """Id of the cluster that this server is going to join, or 0."""
     committed: int = 0
     """Index of the last entry in the journal that this server is known to have applied."""
+    lost_journal: LostJournal | None = None
+    """Set if the engine must only wait until it may rejoin. `recovered` must then be empty."""
 
 
 class Engine:
     def __init__(self, context: Context, start: Start, backend: Backend | None = None) -> None:
         """Build the components of a server. `backend` defaults to the built-in log."""
-        backend = backend or consensus_backend(context.settings, context.election, start.joins)
+        joins = start.joins if start.lost_journal is None else start.lost_journal.cluster_id
+        backend = backend or consensus_backend(context.settings, context.election, joins)
         timing, now = context.timing, start.now
         self.context = context
         self.endpoint = context.endpoint
@@ -122,6 +127,9 @@ class Engine:
         if start.damage:
             node.has_store, self.repair.damage = False, start.damage
             self.repair.review(now)
+        if start.lost_journal is not None:
+            self.peers.rejoining = Rejoining(context, start.lost_journal, now)
+            self.control.journal_problem = self.peers.rejoining.problem[:TEXT_CHARS_MAX]
 
     def _connect_components(self) -> None:
         """Build the dispatchers, which pass entries, messages and effects to the components."""
@@ -279,6 +287,8 @@ class Engine:
         self.multicaster.on_deadline(now)
         self._announcer.on_deadline(now)
         self.maintenance.on_deadline(now)
+        if self.peers.rejoining is not None:
+            self.peers.rejoining.on_deadline(now)
         if self.control.switches.asking:
             self.control.switches.decide(now)
         if self.node.serving and (due := self._tick_at()) is not None and due <= now:
@@ -438,6 +448,8 @@ class Engine:
         cluster was dissolved, the new engine must remember it.
         """
         node = self.node
+        if self.peers.rejoining is not None:
+            return self.peers.rejoining.reset_reason
         if node.outdated:
             return Outdated(self.self_id, self.cluster_id)
         if node.log.dissolved is None and self.peers.dissolving.reported is None:

@@ -157,6 +157,8 @@ class Router:
         An uninitialized server handles only bootstrap messages and messages from the cluster that
         it is joining.
         """
+        if self.peers.rejoining is not None:
+            return False
         bootstrap = self.context.node.bootstrap
         if bootstrap is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):
             return True

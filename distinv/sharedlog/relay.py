@@ -715,7 +715,7 @@ class Relay(Sequencer):
         self._maybe_serve()
 
     def _on_store_durable(self, event: events.StoreDurable) -> None:
-        self.compact(event.index)
+        self.compact(event.index, event.keep_recent)
 
     def _on_installed(self, event: events.Installed) -> None:
         index = event.base.position.index

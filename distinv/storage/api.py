@@ -108,6 +108,17 @@ class Recovered:
     """The latest `BaseRecord`, or None if the log has never been compacted."""
 
 
+@frozen
+class Scrubbed:
+    """The result of one step of the built-in journal's scrub."""
+
+    size_bytes: int
+    problem: str = ""
+    """A description of the damage that was found, or ""."""
+    last_index: int = 0
+    """The damaged part is deleted once the log is compacted up to this index."""
+
+
 class Storage(Protocol):
     """The storage for one data directory, which stays locked while it is open.
 

@@ -1,4 +1,4 @@
-"""Fatal storage errors. Each message names the file, the problem and the remedy."""
+"""Storage errors. Each message names the file and the problem, and a fatal one the remedy."""
 
 from __future__ import annotations
 
@@ -6,17 +6,29 @@ import errno
 from pathlib import Path
 
 from distinv.errors import CorruptLog, StorageError
+from distinv.storage.files import Unreadable
+from distinv.storage.format import FORMAT_VERSION
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 
 
 def corrupt(path: Path, offset: int, what: str) -> CorruptLog:
     """Return the error for corruption at byte `offset` of `path`."""
-    return CorruptLog(
-        f"{path}, byte {offset}: {what}. The server has stopped, because it must not vote with a "
-        "damaged log. Keep the file. If the cluster's other servers are running, move this data "
-        "directory away and start with an empty one: the server then joins as a new server and "
-        "copies all data. Otherwise, restore the directory from a backup."
+    return CorruptLog(f"{path}, byte {offset}: {what}.")
+
+
+def read_failure(path: Path, error: OSError) -> StorageError:
+    """Return the error for a failed read of the journal. An unreadable sector is corruption."""
+    if isinstance(error, Unreadable):
+        return CorruptLog(f"{path}: a part of the file cannot be read ({error.strerror}).")
+    return disk_failure(path, error)
+
+
+def unknown_format(path: Path, version: int) -> StorageError:
+    return StorageError(
+        f"{path} has format {version}, but this release supports only 1 to {FORMAT_VERSION}. Use "
+        "the version of distinv that wrote it, or move the data directory away and start with an "
+        "empty one to join as a new server."
     )
 
 

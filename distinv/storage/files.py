@@ -5,6 +5,7 @@ The methods raise only OSError. They never retry, because a failed sync must sta
 
 from __future__ import annotations
 
+import errno
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +14,10 @@ from distinv._util.durable import sync_descriptor, sync_path
 
 _ZEROS = bytes(64 << 10)
 """Linux caches a file in units as large as its writes, and a large unit slows down each sync."""
+
+
+class Unreadable(OSError):
+    """The disk cannot read a part of a file. Unlike a failed write, this is just damage."""
 
 
 class Files:
@@ -50,7 +55,12 @@ class Files:
         """Read `size_bytes` at `offset`. Returns fewer only at the end of the file."""
         chunks = []
         while size_bytes > 0:
-            chunk = os.pread(descriptor, size_bytes, offset)
+            try:
+                chunk = os.pread(descriptor, size_bytes, offset)
+            except OSError as error:
+                if error.errno == errno.EIO:
+                    raise Unreadable(error.errno, error.strerror) from error
+                raise
             if not chunk:
                 break
             chunks.append(chunk)
@@ -83,6 +93,16 @@ class Files:
             if hasattr(os, "posix_fadvise"):
                 os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
             return self.read(descriptor, os.fstat(descriptor).st_size, 0)
+        finally:
+            self.close(descriptor)
+
+    def read_from_disk(self, path: Path, size_bytes: int) -> bytes:
+        """Read the start of a file, which must be synced, bypassing the page cache if possible."""
+        descriptor = self.open(path, os.O_RDONLY)
+        try:
+            if hasattr(os, "posix_fadvise"):
+                os.posix_fadvise(descriptor, 0, size_bytes, os.POSIX_FADV_DONTNEED)
+            return self.read(descriptor, size_bytes, 0)
         finally:
             self.close(descriptor)
 

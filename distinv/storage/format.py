@@ -165,6 +165,12 @@ def check_file_head(data: bytes, segment: int) -> int:
     )
 
 
+def stated_size(data: bytes) -> int:
+    """Return the file size that a segment's head states, without validating the head."""
+    _, size_bytes = _SEGMENT_HEAD.unpack_from(data, _FILE_HEAD.size)
+    return int(size_bytes)
+
+
 # --- records ----------------------------------------------------------------------------------
 
 
@@ -291,7 +297,7 @@ def read_sector_head(data: bytes, sector: int) -> SectorHead | None:
     raise DamagedError(sector, "a fully written sector does not match its checksum")
 
 
-def next_written(data: bytes, sector: int) -> int | None:
+def next_written(data: bytes | bytearray, sector: int) -> int | None:
     """Return the first nonzero sector at or after `sector`, or None."""
     at = sector * SECTOR_BYTES
     while data.startswith(_MANY_ZEROS, at):

@@ -8,6 +8,9 @@ For compaction, a `BaseRecord` is committed like any other record. Once it is du
 thread unlinks the segments that hold only discarded entries, oldest first. If a crash interrupts
 the thread, the remaining segments are unlinked after the first commit of the next run.
 
+`scrub` rereads the segments of a running server. A damaged segment gets no further writes, so that
+compaction can delete it. `distinv.storage.remains` handles damage that is found at startup.
+
 Segment files are not recycled, because that would save no work. Recovery trusts every nonzero
 sector, so a reused file would have to be zero-filled just like a new one.
 """
@@ -26,11 +29,12 @@ from attrs import define, field
 from distinv.config import Limits
 from distinv.entry import NO_HASH, Entry, NodeId, Position
 from distinv.errors import StorageError
-from distinv.storage.api import PromiseRecord, Record, Recovered, StorageContext
+from distinv.storage.api import PromiseRecord, Record, Recovered, Scrubbed, StorageContext
 from distinv.storage.failures import DISK_FULL, disk_failure, file_moved
 from distinv.storage.files import Files
 from distinv.storage.format import (
     SECTOR_BYTES,
+    encode_file_head,
     encode_record,
     encode_write,
     record_offset,
@@ -43,10 +47,13 @@ from distinv.storage.scan import Scan, scan
 from distinv.storage.segments import (
     SEGMENT_BYTES_MAX,
     Segment,
+    Written,
     drop_segments,
+    is_unchanged,
     open_segment,
     prepare_segment,
     remove_unfinished,
+    segment_path,
 )
 
 
@@ -79,7 +86,7 @@ class Journal:
     files: Files = field(factory=Files, kw_only=True)
 
     _mutex: threading.Lock = field(init=False, factory=threading.Lock)
-    """Protects `_state` and `_failure`, which `read` accesses from other threads."""
+    """Protects the fields that `read` and `scrub` access from other threads."""
     _state: JournalState = field(init=False, factory=JournalState)
     _failure: str = field(init=False, default="recover() has not been called yet")
     """The error message for all further calls, or empty while the journal is usable."""
@@ -100,6 +107,12 @@ class Journal:
     _last_number: int = field(init=False, default=0)
     _last_hash: bytes = field(init=False, default=NO_HASH)
     """Number and hash of the last complete write."""
+    _written: dict[int, Written] = field(init=False, factory=dict)
+    """The written part of each segment that is still needed."""
+    _scrubbed: int = field(init=False, default=0)
+    """The segment that was scrubbed last."""
+    _damaged: int = field(init=False, default=0)
+    """The newest segment in which the scrub has found damage, or 0."""
 
     @property
     def directory(self) -> Path:
@@ -162,6 +175,7 @@ class Journal:
         self._last_number, self._last_hash = found.last_number, found.last_hash
         with self._mutex:
             self._state, self._failure = found.state, ""
+            self._written = found.written
 
     def close(self) -> None:
         """Wait for background work, then release the files and the lock. Later calls fail."""
@@ -207,12 +221,43 @@ class Journal:
     def _position_at(self, index: int) -> Position:
         return self.read(index, index, 0)[0].position
 
+    # --- scrubbing ----------------------------------------------------------------------------
+
+    def scrub(self) -> Scrubbed:
+        """Check the next segment against what was written to it. Any one thread may call this.
+
+        Raises StorageError if the segment cannot be checked.
+        """
+        with self._mutex:
+            if not self._written:
+                return Scrubbed(0)
+            later = [number for number in self._written if number > self._scrubbed]
+            number = self._scrubbed = min(later or self._written)
+            written = self._written[number]
+        path = segment_path(self.directory, number)
+        try:
+            if is_unchanged(self.files, path, written):
+                return Scrubbed(written.size_bytes)
+        except OSError as error:
+            raise StorageError(f"{path} cannot be checked: {error}") from error
+        with self._mutex:
+            if number not in self._written:
+                return Scrubbed(0)  # Compaction has removed the segment meanwhile.
+            self._damaged = max(self._damaged, number)
+            ends = [index for segment, index in self._state.starts if segment > number]
+            last_index = ends[0] if ends else self._state.last.index
+        return Scrubbed(written.size_bytes, f"{path} has changed since it was written.", last_index)
+
+    @property
+    def _is_segment_damaged(self) -> bool:
+        return self._segment is not None and self._segment.number <= self._damaged
+
     # --- writing ------------------------------------------------------------------------------
 
     def commit(self, records: Sequence[Record]) -> None:
         """See `Storage.commit`. Also fails if the segment file has been moved or deleted."""
         with self._fail_permanently_on_error():
-            if records:
+            if records or self._is_segment_damaged:
                 self._commit(records)
             else:
                 self._check_lock()
@@ -246,12 +291,19 @@ class Journal:
                 file_offset = record_offset(segment.sector, offset)
                 self._state.apply(record, end, segment.number, file_offset, len(chunk))
                 offset += len(chunk)
+            self._note_written(segment, content)
         segment.sector += len(content) // SECTOR_BYTES
         self._is_opened = True
         self._number = self._last_number = number
         self._last_hash = digest
         self._prepare_ahead(segment)
         self._drop_obsolete_segments()
+
+    def _note_written(self, segment: Segment, content: bytes) -> None:
+        before = self._written.get(segment.number)
+        if before is None:
+            before = Written.of(encode_file_head(segment.number, segment.size_bytes))
+        self._written[segment.number] = before.extended(content)
 
     def _encode(self, records: Sequence[Record]) -> list[bytes]:
         promised = self._state.promised
@@ -269,11 +321,13 @@ class Journal:
         """
         segment = self._segment
         assert segment is not None, "a usable journal must have an open segment"
-        if self._is_opened and sectors_of(records_bytes) <= segment.sectors_left:
+        is_damaged = self._is_segment_damaged
+        has_room = sectors_of(records_bytes) <= segment.sectors_left
+        if self._is_opened and has_room and not is_damaged:
             return segment, b""
         opening = encode_record(self._state.opening(self._last_hash), self._state.promised)
         sectors = sectors_of(len(opening) + records_bytes)
-        if self._is_opened or sectors > segment.sectors_left:
+        if self._is_opened or is_damaged or sectors > segment.sectors_left:
             segment = self._next_segment(segment, sectors)
         return segment, opening
 
@@ -320,6 +374,8 @@ class Journal:
             return
         oldest, _ = self._state.starts[0]
         if self._oldest < oldest:
+            with self._mutex:
+                self._written = {n: each for n, each in self._written.items() if n >= oldest}
             self._dropping = self._helpers.submit(
                 drop_segments, self.files, self.directory, range(self._oldest, oldest)
             )

@@ -14,7 +14,7 @@ from typing import overload
 from attrs import frozen
 
 from distinv.entry import Entry
-from distinv.storage.failures import corrupt, disk_failure
+from distinv.storage.failures import corrupt, read_failure
 from distinv.storage.files import Files
 from distinv.storage.format import (
     SECTOR_BYTES,
@@ -74,7 +74,7 @@ def _read_run(files: Files, directory: Path, first: int, locations: Locations) -
         finally:
             files.close(descriptor)
     except OSError as error:
-        raise disk_failure(path, error) from error
+        raise read_failure(path, error) from error
     entries = []
     for at in range(len(locations)):
         file_offset = locations.file_offset(at)

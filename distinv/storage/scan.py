@@ -15,9 +15,9 @@ from typing import NamedTuple
 from attrs import define, field
 
 from distinv.entry import NO_HASH, Position
-from distinv.errors import CorruptLog, StorageError
+from distinv.errors import CorruptLog
 from distinv.storage.api import Record
-from distinv.storage.failures import corrupt, disk_failure
+from distinv.storage.failures import corrupt, read_failure, unknown_format
 from distinv.storage.files import Files
 from distinv.storage.format import (
     FORMAT_VERSION,
@@ -38,7 +38,7 @@ from distinv.storage.format import (
 )
 from distinv.storage.index import InconsistentRecordError, JournalState, position_of
 from distinv.storage.reader import read_entries
-from distinv.storage.segments import segment_numbers, segment_path
+from distinv.storage.segments import Written, segment_numbers, segment_path
 
 
 class TornWrite(NamedTuple):
@@ -75,6 +75,8 @@ class Scan:
     """
     torn: TornWrite | None = None
     """The incomplete write at the end of the journal, or None if the last write is complete."""
+    written: dict[int, Written] = field(factory=dict)
+    """The written part of each segment that was read, by its number."""
 
 
 def scan(files: Files, directory: Path) -> Scan:
@@ -121,13 +123,9 @@ class _Scanner:
                 data = self.files.read_durable(path)
                 self.read_segment(data)
             except OSError as error:
-                raise disk_failure(path, error) from error
+                raise read_failure(path, error) from error
             except UnknownVersionError as error:
-                raise StorageError(
-                    f"{path} has format {error.version}, but this release supports only 1 to "
-                    f"{FORMAT_VERSION}. Use the version of distinv that wrote it, or move the "
-                    "data directory away and start with an empty one to join as a new server."
-                ) from error
+                raise unknown_format(path, error.version) from error
             except DamagedError as error:
                 raise corrupt(path, error.sector * SECTOR_BYTES, str(error)) from error
         self.check_beginning()
@@ -159,6 +157,7 @@ class _Scanner:
         while sector is not None:
             found.sector = sector + self.read_at(data, sector)
             sector = next_written(data, found.sector)
+        found.written[self.segment] = Written.of(data[: found.sector * SECTOR_BYTES])
         if version != FORMAT_VERSION:
             found.sector = len(data) // SECTOR_BYTES
 

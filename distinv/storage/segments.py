@@ -1,14 +1,17 @@
-"""Naming, preallocation and removal of segment files."""
+"""Naming, preallocation, scrubbing and removal of segment files."""
 
 from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
+from typing import NamedTuple
+from zlib import crc32
 
 from attrs import define
 
-from distinv.storage.files import Files
+from distinv.storage.files import Files, Unreadable
 from distinv.storage.format import SECTOR_BYTES, encode_file_head
 
 _NAME = re.compile(r"(\d{10})\.segment")
@@ -39,6 +42,28 @@ class Segment:
         return 2 * self.sector * SECTOR_BYTES >= self.size_bytes
 
 
+class Written(NamedTuple):
+    """The size and CRC-32 of a segment's written part, against which the scrub checks the file."""
+
+    size_bytes: int
+    checksum: int
+
+    @classmethod
+    def of(cls, content: bytes) -> Written:
+        return cls(len(content), crc32(content))
+
+    def extended(self, content: bytes) -> Written:
+        return Written(self.size_bytes + len(content), crc32(content, self.checksum))
+
+
+def is_unchanged(files: Files, path: Path, written: Written) -> bool:
+    """Return whether the disk still has the written part of a segment. Raises OSError."""
+    try:
+        return Written.of(files.read_from_disk(path, written.size_bytes)) == written
+    except (FileNotFoundError, Unreadable):
+        return False
+
+
 def segment_path(directory: Path, number: int) -> Path:
     return directory / f"{number:010d}.segment"
 
@@ -57,8 +82,12 @@ def open_segment(files: Files, directory: Path, number: int, sector: int) -> Seg
     return Segment(number, path, descriptor, size_bytes, files.identity(descriptor), sector)
 
 
-def prepare_segment(files: Files, directory: Path, number: int, size_bytes: int) -> Segment:
-    """Durably create a zero-filled segment, replacing any unused one with the same number.
+def prepare_segment(
+    files: Files, directory: Path, number: int, size_bytes: int, first_write: bytes = b""
+) -> Segment:
+    """Durably create a segment, replacing any unused one with the same number.
+
+    The segment is filled with zeros after `first_write`.
 
     The file is renamed into place once it is complete, so every segment has its head and its full
     size. On failure, removes the partial file and raises OSError.
@@ -66,8 +95,9 @@ def prepare_segment(files: Files, directory: Path, number: int, size_bytes: int)
     path, unfinished = segment_path(directory, number), directory / _UNFINISHED
     descriptor = files.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
     try:
-        files.write(descriptor, encode_file_head(number, size_bytes), 0)
-        files.write_zeros(descriptor, SECTOR_BYTES, size_bytes)
+        content = encode_file_head(number, size_bytes) + first_write
+        files.write(descriptor, content, 0)
+        files.write_zeros(descriptor, len(content), size_bytes)
         files.sync(descriptor)
         files.replace(unfinished, path)
         files.sync_directory(directory)
@@ -78,7 +108,7 @@ def prepare_segment(files: Files, directory: Path, number: int, size_bytes: int)
     return Segment(number, path, descriptor, size_bytes, files.identity(descriptor))
 
 
-def drop_segments(files: Files, directory: Path, numbers: range) -> None:
+def drop_segments(files: Files, directory: Path, numbers: Iterable[int]) -> None:
     """Unlink these segments, oldest first, syncing the directory after each one.
 
     A crash therefore cannot leave a gap between the remaining segments. Raises OSError.

@@ -143,17 +143,21 @@ async def make_some_history(shop: MemoryCluster) -> None:
 
 
 @about_files
-async def test_corrupt_journal_entry_prevents_startup(tmp_path: Path) -> None:
+async def test_sole_server_whose_journal_has_lost_its_identity_does_not_start(
+    tmp_path: Path,
+) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     await make_some_history(shop)
     (segment,) = (tmp_path / "node-0" / "journal").glob("*")
     content = bytearray(segment.read_bytes())
     middle = content.find(b"shop") + 1
-    content[middle] ^= 1
+    content[middle] ^= 0xFF
     segment.write_bytes(content)
     refusal = await startup_error(shop.server(0))
     assert isinstance(refusal, CorruptLog)
     assert str(segment) in str(refusal)
+    assert "distinv salvage" in str(refusal)
+    assert segment.read_bytes() == content
 
 
 @about_files

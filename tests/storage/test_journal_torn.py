@@ -199,15 +199,15 @@ class FixedFiles(Files):
         return self.contents[path.name]
 
 
-def says_where_and_what_to_do(error: CorruptLog) -> bool:
-    return ".segment, byte " in str(error) and "Keep the file" in str(error)
+def says_where(error: CorruptLog) -> bool:
+    return ".segment, byte " in str(error)
 
 
 def verdict(contents: dict[str, bytes]) -> str:
     try:
         found = scan(FixedFiles(contents), Path("journal"))
     except CorruptLog as error:
-        return "corrupt" if says_where_and_what_to_do(error) else str(error)
+        return "corrupt" if says_where(error) else str(error)
     return "torn" if found.torn else f"intact up to {found.last_number}"
 
 

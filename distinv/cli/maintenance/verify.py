@@ -13,6 +13,10 @@ from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import showing_progress
 
 _SHOWN = 20
+_JOURNAL_ADVICE = (
+    "A running server repairs its journal within minutes, and a stopped one when it starts. Leave "
+    "a running server running, and check its disk"
+)
 
 
 def add_to(commands: Commands) -> None:
@@ -20,8 +24,8 @@ def add_to(commands: Commands) -> None:
         "verify",
         help="check a store against its ledger",
         description="Recompute levels, reservations, stocktakes, idempotency keys and items "
-        "from the ledger, and compare them with the stored values. The server can "
-        "keep running. The exit status is 1 if anything differs.",
+        "from the ledger, and compare them with the stored values. Also check a "
+        "server's journal. The server can keep running. The exit status is 1 if anything differs.",
     )
     parser.add_argument(
         "data",
@@ -54,6 +58,8 @@ def _verify(options: argparse.Namespace) -> int:
         fields = plain(found) | {"path": str(found.path), "verdict": "damaged" if status else "ok"}
         if not found.warning:
             del fields["warning"]
+        if not found.journal_problem:
+            del fields["journal_problem"]
         print_json(fields | ({"verdict": "log_differs", "problems": [of_log]} if of_log else {}))
         return status
     for problem in found.problems[:_SHOWN]:
@@ -61,7 +67,9 @@ def _verify(options: argparse.Namespace) -> int:
     if len(found.problems) > _SHOWN:
         say(f"… and {len(found.problems) - _SHOWN} more")
     what = f"{found.path}, seq {found.seq}: {found.records} ledger rows"
-    if found.problems:
+    if found.problems == (found.journal_problem,):
+        say(f"{what}, no differences, but the journal is damaged. {_JOURNAL_ADVICE}")
+    elif found.problems:
         say(f"{what}, {len(found.problems)} differences: this store is damaged. {DAMAGE_ADVICE}")
     else:
         say(f"{what}, no differences")

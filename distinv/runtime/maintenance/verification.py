@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from distinv._util.progress import report
 from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.entry import EntryKind, decode_voters
-from distinv.errors import ConfigError, StorageError, StoreDamaged
+from distinv.errors import ConfigError, CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.read_only import read_store
@@ -31,10 +31,14 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory
 from distinv.sharedlog.worker import read_range
+from distinv.storage.files import Files
+from distinv.storage.remains import read_remains
+from distinv.storage.scan import scan
 from distinv.storage.tail import read_tail
 
 _PROBLEMS_MAX = 10_000
 """Number of problems after which verification stops, so that they cannot fill the memory."""
+_JOURNAL_SCANS_MAX = 5
 
 
 @frozen
@@ -50,13 +54,15 @@ class Verified:
     """Descriptions of the differences found; empty if the store is consistent."""
     warning: str = ""
     """Warning for the user if the latest commands may not have been checked, otherwise ""."""
+    journal_problem: str = ""
+    """The one of `problems` that concerns a server's journal instead of its store, or ""."""
 
 
 def verify(path: Path) -> Verified:
     """Recompute a store's state from its ledger, and compare it with the stored state.
 
     The check covers levels, reservations, stocktakes, idempotency keys and items, up to the last
-    entry that the server has applied. The server can keep running.
+    entry that the server has applied, and the server's journal. The server can keep running.
 
     Args:
         path: A server's data directory, or the file of an `InventoryStore`.
@@ -78,7 +84,12 @@ def verify(path: Path) -> Verified:
         # The store can still be checked, and may be the cause of this error.
         except StorageError as error:
             backlog = Backlog(warning=str(error))
-        found = _verified(store)
+        found = _verified_with(backlog, store)
+        return _with_journal(found, path)
+
+
+def _verified_with(backlog: Backlog, store: Path) -> Verified:
+    found = _verified(store)
     if found.problems:
         return found
     if backlog.entries:
@@ -93,6 +104,52 @@ def verify(path: Path) -> Verified:
                 found, warning=f"commands after seq {found.seq} were not checked: {error}"
             )
     return evolve(found, warning=backlog.warning)
+
+
+def _with_journal(found: Verified, data_dir: Path) -> Verified:
+    """Add the result of checking the journal. A storage plugin may have none."""
+    directory = data_dir / "journal"
+    if not directory.is_dir():
+        return found
+    report("checking the journal")
+    try:
+        problem = _journal_problem(directory)
+        if not problem:
+            return found
+        if not read_remains(_CachedFiles(), directory).is_intact:
+            return evolve(found, problems=(*found.problems, problem), journal_problem=problem)
+        warning = f"unused space in the journal is damaged, which costs nothing: {problem}"
+    except StorageError as error:
+        warning = f"the journal was not checked: {error.__cause__ or error}"
+    return evolve(found, warning="; ".join(filter(None, (found.warning, warning))))
+
+
+def _journal_problem(directory: Path) -> str:
+    """Return the first damage in the journal, or "". Raises StorageError.
+
+    A running server may write while a scan reads, which looks like damage. Only real damage stays
+    in the same place.
+    """
+    before: StorageError | None = None
+    for _ in range(_JOURNAL_SCANS_MAX):
+        try:
+            scan(_CachedFiles(), directory)
+        except StorageError as error:
+            if str(error) != str(before):
+                before = error
+                continue
+            if isinstance(error, CorruptLog):
+                return str(error)
+            raise
+        return ""
+    raise StorageError("it changes faster than it can be read")
+
+
+class _CachedFiles(Files):
+    """Reads without syncing or emptying the page cache, which would slow down a running server."""
+
+    def read_durable(self, path: Path) -> bytes:
+        return path.read_bytes()
 
 
 def _verified(store: Path) -> Verified:

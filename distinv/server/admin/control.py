@@ -64,6 +64,8 @@ class Control:
         self.plugins = plugins
         self.switches = SwitchRequests(context, client_handler, self.admin, plugins)
         self.maintenance = maintenance
+        self.journal_problem = ""
+        """The reason why this server waits to rejoin under a new id, or ""."""
 
     @property
     def disk(self) -> DiskSpace | None:
@@ -111,7 +113,7 @@ class Control:
             disk=self.disk,
             limit_use=machine.limit_use(),
             snapshot_problem=self.maintenance.snapshot_problem(),
-            store_problem=self.maintenance.problem,
+            store_problem=self.journal_problem or self.maintenance.problem,
             repairs=self.maintenance.repairs,
             protocol=protocol,
             holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),

@@ -38,13 +38,15 @@ class Dissolved:
 
 @frozen
 class Outdated:
-    """A server whose disk was rolled back. The server must never vote again under this id
-    (`core/votes.py`).
+    """A server whose disk was rolled back (`core/votes.py`), or whose journal is damaged
+    (`lost_journal.py`). The server must never vote again under this id.
     """
 
     node: NodeId
     successor: int = 0
     """Id of the cluster that the server will rejoin, or 0 if unknown."""
+    journal_problem: str = ""
+    """The damage to the journal, or "" after a rollback."""
 
 
 ResetReason: TypeAlias = Dissolved | Outdated

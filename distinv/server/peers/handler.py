@@ -15,6 +15,7 @@ from distinv.server.log.cluster_settings import OtherLimits
 from distinv.server.peers.announcer import Announcer
 from distinv.server.peers.dissolving import Dissolved, Dissolving
 from distinv.server.peers.duplicate_identity import DuplicateIdentity
+from distinv.server.peers.lost_journal import Rejoining
 from distinv.wire.codec import encode
 from distinv.wire.events import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.messages import (
@@ -62,10 +63,16 @@ class Peers:
             limits=limits,
             log=context.log,
         )
+        self.rejoining: Rejoining | None = None
+        """Set while this server stands in for one whose journal is lost."""
 
     def on_message(self, incoming: Incoming, message: Any, now: int) -> None:
         """Handle one of the `PEER_MESSAGES`."""
         match message:
+            case Beacon() if self.rejoining is not None:
+                self.rejoining.on_beacon(incoming.peer, message, now)
+            case ClusterDissolved() if self.rejoining is not None:
+                pass  # The server would go on to bootstrap a cluster without a disk.
             case Beacon():
                 if self.announcer.on_beacon(incoming, message, now):
                     self._on_peer_beacon(incoming, message, now)

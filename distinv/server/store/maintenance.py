@@ -12,6 +12,7 @@ from distinv.entry import NodeId, Position, SnapshotHead
 from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob, prepared
 from distinv.server.context import Context
+from distinv.server.store.journal_scrub import JournalScrub
 from distinv.server.store.machine import Machine
 from distinv.server.store.retention import Retention
 from distinv.server.store.snapshot_fetch import SnapshotFetch
@@ -33,6 +34,7 @@ class Maintenance:
         self._send = context.send
         self._context = context
         self.sender = SnapshotSender(self._prepare_copy, timing, limits)
+        self.journal_scrub = JournalScrub(context)
         self.retention = Retention(context)
         self._endpoint = endpoint = context.endpoint
         self._log = context.log
@@ -70,6 +72,9 @@ class Maintenance:
         copy = self.sender.take_work(machine.position.index, now)
         if copy is not None:
             jobs.append(BackgroundJob(partial(_attempt, copy), self._copied, self.sender.failed))
+        # The scrub needs no timer of its own, because it waits for the periodic check below.
+        if now >= self.next_check_at and (scrub := self.journal_scrub.take_job(now)):
+            jobs.append(scrub)
         if not self._checkpointing and self._checkpoint_due(machine, now):
             self._checkpointing = True
             jobs.append(
@@ -131,6 +136,8 @@ class Maintenance:
                 self.next_check_at = now + self._timing.retry_us
                 return True
             self.next_check_at = now + self._timing.compact_us
+            if self.journal_scrub.needs_compaction:
+                return True
             if self._node.log.should_compact(self._limits) or not (
                 machine.damage or machine.shrink_wal()
             ):
@@ -146,8 +153,16 @@ class Maintenance:
             node.snapshot_write_id = node.durability.next_write_id
         if node.is_repairing and self.fetch.has_begun:
             return  # The entries after the incoming snapshot will be applied again.
+        if self.journal_scrub.needs_compaction:
+            index = min(position.index, self.journal_scrub.damaged_to)
+            self._step(StoreDurable(index, keep_recent=False), now)
         limit = self.retention.compaction_limit(self.sender.floor(), now)
         self._step(StoreDurable(min(position.index, limit)), now)
+
+    def on_unreadable_entries(self, problem: str, last_index: int) -> None:
+        """Compact the log past damaged entries at once, because another server waits for them."""
+        self.journal_scrub.on_damage(problem, last_index)
+        self.next_check_at = 0
 
     def purge(self, index: int) -> None:
         """Make the store durable, and then drop the log up to `index`."""

@@ -1,0 +1,157 @@
+"""Decide what a server does when it starts with a damaged journal.
+
+Invariants:
+
+1. A server keeps its id only if its promise and its log are proved to be what they were. Entries
+   that the store contains need no proof, because they are committed and could have been compacted.
+2. Any other server changes no file, until it may rejoin under a new id
+   (`server/peers/lost_journal.py`).
+
+A relay makes no promises, and can read lost entries from its shared log again. It therefore
+continues with the entries that it still has.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+from distinv.config import Limits
+from distinv.entry import EntryKind, VoterSet, decode_voters
+from distinv.errors import CorruptLog, StoreDamaged
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.file import sync_directory, sync_file
+from distinv.runtime.applied import APPLIED_FILE, read_mark
+from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.server.context import Settings
+from distinv.server.peers.lost_journal import LostJournal
+from distinv.storage.api import BaseRecord, Recovered
+from distinv.storage.failures import disk_failure
+from distinv.storage.index import NO_BOOTSTRAP, position_of
+from distinv.storage.journal import Journal
+from distinv.storage.lock import locked
+from distinv.storage.remains import Remains, read_remains, rewrite
+
+_NO_OTHER_COPY = (
+    "Commands or promises may be lost, and no other voter can supply them. Keep all files. If "
+    "the cluster runs on other servers, start this one with an empty data directory. Otherwise "
+    "run `distinv salvage`, or restore a backup."
+)
+
+
+def repair_journal(
+    journal: Journal, damage: CorruptLog, settings: Settings, limits: Limits
+) -> LostJournal | None:
+    """Rewrite a closed, damaged journal and return None, or return what the server has lost.
+
+    Raises CorruptLog if only an operator can help, or another StorageError.
+    """
+    try:
+        with locked(journal.data_dir):
+            store_end = _durable_store_end(journal.data_dir, limits)
+            remains = read_remains(journal.files, journal.directory)
+            mark = read_mark(journal.data_dir)
+            applied = 0 if mark is None else mark.index
+            if remains.end is not None and remains.end.index < applied:
+                remains.note_gap()  # The journal has lost its end without a trace.
+            outcome = plan_repair(remains, store_end, settings, str(damage))
+            if isinstance(outcome, LostJournal):
+                return outcome
+            rewrite(journal.files, journal.directory, outcome)
+            if remains.last_after(position_of(outcome.base)).index < applied:
+                (journal.data_dir / APPLIED_FILE).unlink()  # The relay reads those entries again.
+    except OSError as error:
+        raise disk_failure(journal.data_dir, error) from error
+    return None
+
+
+def plan_repair(
+    remains: Remains, store_end: BaseRecord | None, settings: Settings, problem: str
+) -> Recovered | LostJournal:
+    """Return the contents of a new journal, or the loss that rules one out.
+
+    `store_end` describes the last entry that is durable in the store, if the store can be read.
+    Raises CorruptLog if no other server can make up for the loss.
+    """
+    proved = _proved_contents(remains, store_end)
+    if proved is not None:
+        return proved
+    voters = _latest_voters(remains, store_end)
+    if voters is None or voters.cluster_name != settings.cluster_name:
+        raise CorruptLog(f"{problem} {_NO_OTHER_COPY}")
+    is_relay = not voters.voters
+    if is_relay:
+        return _contents(remains, store_end or remains.base)
+    if _is_only_voter(remains, voters, settings.server_name):
+        raise CorruptLog(f"{problem} {_NO_OTHER_COPY}")
+    return LostJournal(remains.node, voters.cluster_id, problem)
+
+
+def _proved_contents(remains: Remains, store_end: BaseRecord | None) -> Recovered | None:
+    """Return the journal's contents if invariant 1 allows the server to keep its id."""
+    end = remains.end
+    if end is None or remains.node is None:
+        return None
+    if store_end is not None and store_end.position.index > end.index:
+        return None  # The store proves that the journal was longer.
+    if not end.index and remains.birth is None:
+        return None  # The server may have accepted a proposal for a new cluster.
+    # The journal's own base comes first, because it keeps more entries for lagging servers.
+    bases = [remains.base] if store_end is None else [remains.base, store_end]
+    for base in bases:
+        if remains.last_after(position_of(base)) == end:
+            return _contents(remains, base)
+    return None
+
+
+def _contents(remains: Remains, base: BaseRecord | None) -> Recovered:
+    return Recovered(
+        node=remains.node,
+        cluster_name=remains.cluster_name,
+        promised=remains.promised,
+        entries=remains.entries_after(position_of(base)),
+        birth=remains.birth or NO_BOOTSTRAP,
+        torn=False,
+        base=base,
+    )
+
+
+def _latest_voters(remains: Remains, store_end: BaseRecord | None) -> VoterSet | None:
+    by_index = {
+        entry.index: decode_voters(entry.payload)
+        for entry in remains.entries.values()
+        if entry.kind == EntryKind.VOTERS
+    }
+    for base in (remains.base, store_end):
+        if base is not None:
+            by_index[base.voters_index] = base.voters
+    return by_index[max(by_index)] if by_index else None
+
+
+def _is_only_voter(remains: Remains, voters: VoterSet, server_name: str) -> bool:
+    if len(voters.voters) > 1:
+        return False
+    (voter,) = voters.voters
+    if remains.node is None:
+        return voter.name == server_name
+    return voter.node == remains.node
+
+
+def _durable_store_end(data_dir: Path, limits: Limits) -> BaseRecord | None:
+    """Sync the store, and describe its last entry. Return None if the store cannot be trusted."""
+    store = data_dir / STORE_FILE
+    if not store.exists():
+        return None
+    try:
+        FileSnapshots(data_dir, limits).check_not_outvoted()
+        with closing(StateMachine(str(store), limits)) as machine:
+            position, time_us, voters = machine.position, machine.time_us, machine.voters
+    except StoreDamaged:
+        return None
+    if voters is None:
+        return None
+    for path in (store, data_dir / f"{STORE_FILE}-wal"):
+        if path.exists():
+            sync_file(path)
+    sync_directory(data_dir)
+    return BaseRecord(position, time_us, *voters)

@@ -1,0 +1,127 @@
+"""Read a segment that may be damaged, and separate its usable sectors from the lost ones."""
+
+from __future__ import annotations
+
+import os
+from functools import cache
+from pathlib import Path
+from zlib import crc32
+
+from attrs import frozen
+
+from distinv.storage.files import Files, Unreadable
+from distinv.storage.format import (
+    FORMAT_VERSION,
+    SECTOR_BYTES,
+    DamagedError,
+    check_file_head,
+    encode_file_head,
+    next_written,
+    stated_size,
+)
+
+_BLOCK_BYTES = 4_096
+"""The unit in which a file system reports read errors."""
+_CHECKSUM_BYTES = 4
+_STRAY_BITS = 8
+"""A sector with no more set bits was never written: its checksum alone would have about 16."""
+_BLANK = bytes(SECTOR_BYTES)
+_UNREADABLE = b"\xff"
+
+
+@frozen
+class Sectors:
+    data: bytes
+    """The segment, with zeros in place of every sector that cannot be trusted."""
+    lost: tuple[int, ...]
+    """The untrusted sectors that may have belonged to a complete write, in ascending order."""
+    has_corrections: bool
+    """Whether a written sector or the file head had damage that costs nothing."""
+
+
+def read_sectors(files: Files, path: Path, number: int) -> Sectors:
+    """Read the segment with this number. Raises OSError or UnknownVersionError."""
+    content = _read_around_errors(files, path)
+    data = bytearray(content[: len(content) - len(content) % SECTOR_BYTES].ljust(SECTOR_BYTES))
+    lost: list[int] = []
+    has_corrections = False
+    try:
+        check_file_head(content, number)
+    except DamagedError:
+        has_corrections = True
+        expected_head = encode_file_head(number, len(content), FORMAT_VERSION)
+        if _differing_bits(content[:SECTOR_BYTES], expected_head) > _STRAY_BITS:
+            lost.append(0)  # The damage may extend over the first writes, as zeros.
+        if lost or stated_size(content) > len(content):
+            data += _UNREADABLE * SECTOR_BYTES  # The file may have lost its end.
+    last_written = 0
+    sector = next_written(data, 1)
+    while sector is not None:
+        place = slice(sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES)
+        found = bytes(data[place])
+        restored = _restored(found)
+        data[place] = restored or _BLANK
+        if restored is not None:
+            has_corrections = has_corrections or restored != found
+            last_written = sector
+        elif sector == last_written + 1 and _differing_bits(found, _BLANK) > _STRAY_BITS:
+            # Writes leave no gaps, so damage after a blank sector has hit no complete write.
+            lost.append(sector)
+            last_written = sector
+        sector = next_written(data, sector + 1)
+    return Sectors(bytes(data), tuple(lost), has_corrections)
+
+
+def _read_around_errors(files: Files, path: Path) -> bytes:
+    """Read a whole file, with garbage in place of the blocks that the disk cannot read."""
+    try:
+        return files.read_durable(path)
+    except Unreadable:
+        pass
+    descriptor = files.open(path, os.O_RDONLY)
+    try:
+        size_bytes = os.fstat(descriptor).st_size
+        offsets = range(0, size_bytes, _BLOCK_BYTES)
+        return b"".join(_read_block(files, descriptor, each) for each in offsets)[:size_bytes]
+    finally:
+        files.close(descriptor)
+
+
+def _read_block(files: Files, descriptor: int, offset: int) -> bytes:
+    try:
+        return files.read(descriptor, _BLOCK_BYTES, offset)
+    except Unreadable:
+        return _UNREADABLE * _BLOCK_BYTES
+
+
+def _differing_bits(one: bytes, other: bytes) -> int:
+    return (int.from_bytes(one) ^ int.from_bytes(other)).bit_count()
+
+
+# --- correcting one bit -----------------------------------------------------------------------
+# A CRC is linear, so the difference between the stored and the computed checksum (the syndrome)
+# depends only on which bits have flipped. Each single bit of a sector has a syndrome of its own.
+# Heavier damage shows one of those once in a million times, and the write's hash then rejects it.
+
+
+def _restored(sector: bytes) -> bytes | None:
+    """Return the sector as it was written, or None if more than one bit has changed."""
+    syndrome = _syndrome(sector)
+    if not syndrome:
+        return sector
+    bit = _bit_by_syndrome().get(syndrome)
+    return None if bit is None else _flipped(sector, bit)
+
+
+def _syndrome(sector: bytes) -> int:
+    return int.from_bytes(sector[:_CHECKSUM_BYTES]) ^ crc32(sector[_CHECKSUM_BYTES:])
+
+
+def _flipped(sector: bytes, bit: int) -> bytes:
+    return (int.from_bytes(sector) ^ (1 << bit)).to_bytes(SECTOR_BYTES)
+
+
+@cache
+def _bit_by_syndrome() -> dict[int, int]:
+    of_blank = _syndrome(_BLANK)
+    return {_syndrome(_flipped(_BLANK, bit)) ^ of_blank: bit for bit in range(8 * SECTOR_BYTES)}

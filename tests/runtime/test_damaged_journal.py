@@ -1,0 +1,168 @@
+"""Servers with real files find damage in their journals, and recover without an operator."""
+
+from __future__ import annotations
+
+import shutil
+
+import anyio
+import pytest
+from attrs import evolve
+from cluster_kit import MemoryCluster, eventually, running, with_timing
+
+from distinv.config import SECOND
+from distinv.errors import CorruptLog, StorageError
+from distinv.runtime import driver
+from distinv.runtime.maintenance.verification import verify
+from distinv.runtime.snapshots import STORE_FILE
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.storage.format import SECTOR_BYTES
+from distinv.testing.cluster import quick
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time):
+    return virtual_time
+
+
+def cluster_in(directory, count=3, *, shared=False, **limits):
+    config = with_timing(quick(), compact_us=SECOND // 2)
+    config = evolve(config, limits=evolve(config.limits, **limits))
+    if shared:
+        log = MemoryLogService(lambda: driver.calendar_us()).open
+        return MemoryCluster(directory, None, config=config, log=log)
+    return MemoryCluster(directory, count, config=config)
+
+
+async def deliver(client, servers):
+    await client.put_item("MUG")
+    for number in range(10):
+        await client.receive({"MUG": 1}, reference=f"delivery-{number}")
+    await eventually(lambda: all(each.status().seq == 11 for each in servers))
+
+
+async def make_history(cluster, count=3):
+    """Run the servers once, and return their ids."""
+    async with running(*map(cluster.server, range(count))) as servers, cluster.client() as client:
+        await deliver(client, servers)
+        return [each.node_id for each in servers]
+
+
+def damage(directory, where, garbage=b"x" * 16):
+    """Overwrite a part of a journal: some text in it, its "last write", or "unused space"."""
+    segment = min((directory / "journal").glob("*.segment"))
+    data = segment.read_bytes()
+    end = len(data.rstrip(b"\0"))
+    places = {"last write": end - len(garbage), "unused space": end + 4 * SECTOR_BYTES}
+    with segment.open("r+b") as file:
+        file.seek(places.get(where) or data.index(where.encode()))
+        file.write(garbage)
+
+
+def files_in(directory):
+    found = [*directory.glob("journal/*"), directory / STORE_FILE]
+    return {path.name: path.read_bytes() for path in found}
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("where", ["delivery-3", "unused space"])
+async def test_damage_that_the_store_makes_up_for_costs_nothing(tmp_path, count, where):
+    cluster = cluster_in(tmp_path, count)
+    ids = await make_history(cluster, count)
+    for number in range(count):
+        damage(tmp_path / f"node-{number}", where)
+    found = verify(tmp_path / "node-0")
+    assert bool(found.problems) == bool(found.journal_problem) == (where != "unused space")
+    assert bool(found.warning) == (where == "unused space")
+    async with running(*map(cluster.server, range(count))) as servers, cluster.client() as client:
+        assert [each.node_id for each in servers] == ids
+        await client.ship({"MUG": 10})
+        assert verify(tmp_path / "node-0").problems == ()
+
+
+@pytest.mark.parametrize("shared", [False, True])
+async def test_running_servers_discard_the_damage_that_their_scrub_finds(tmp_path, caplog, shared):
+    cluster = cluster_in(tmp_path, shared=shared)
+    async with running(*map(cluster.server, range(3))) as servers, cluster.client() as client:
+        await deliver(client, servers)
+        for number in range(3):
+            damage(tmp_path / f"node-{number}", "delivery-3")
+        await eventually(lambda: not [*tmp_path.glob("node-*/journal/0000000001.segment")])
+        await client.ship({"MUG": 10})
+    assert "the journal is damaged" in caplog.text
+    assert [verify(tmp_path / f"node-{number}").problems for number in range(3)] == [()] * 3
+
+
+async def test_leader_that_cannot_read_an_entry_for_a_joiner_keeps_running(tmp_path, monkeypatch):
+    monkeypatch.setattr("distinv.server.store.journal_scrub.JournalScrub.take_job", lambda *_: None)
+    cluster = cluster_in(tmp_path, 1, log_cache_bytes=0)
+    async with running(cluster.server(0)) as servers, cluster.client() as client:
+        await deliver(client, servers)
+        damage(tmp_path / "node-0", "delivery-3")
+        async with cluster.server(1) as new:
+            await eventually(lambda: new.status().seq == 11)
+
+
+@pytest.mark.parametrize("loss", ["last write", "whole journal"])
+async def test_server_that_may_have_lost_a_promise_waits_for_a_majority(tmp_path, loss):
+    cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
+    old_id, *_ = await make_history(cluster)
+    if loss == "last write":
+        damage(directory, loss)
+    else:
+        shutil.rmtree(directory / "journal")
+    async with cluster.server(0) as victim, cluster.server(1) as second:
+        before = files_in(directory)
+        await anyio.sleep(10)
+        assert second.leader is None, "the damaged server must not complete a quorum"
+        assert "has a damaged journal" in victim.status().store_problem
+        assert files_in(directory) == before
+        with pytest.raises(StorageError, match="in use"):
+            await cluster.server(0).__aenter__()
+        async with cluster.server(2):
+            await eventually(lambda: victim.status().role in ("follower", "leader"))
+            await eventually(lambda: victim.status().seq == 11)
+            assert victim.node_id != old_id
+            assert not victim.status().put_back_us
+    assert files_in(directory / f"outdated-{old_id:016x}") == before or loss == "whole journal"
+    assert len([*directory.glob("outdated-*/store.sqlite3")]) == 1
+
+
+async def test_only_the_latest_lost_journal_is_kept(tmp_path):
+    cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
+    await make_history(cluster)
+    rolled_back = directory / f"outdated-{1:016x}"
+    rolled_back.mkdir()
+    async with cluster.server(1), cluster.server(2):
+        for _ in range(2):
+            damage(directory, "last write")
+            async with cluster.server(0) as victim:
+                await eventually(lambda: victim.status().role == "follower")
+    assert len([*directory.glob("outdated-*")]) == 2
+    assert rolled_back.exists()
+
+
+async def test_relay_reads_lost_entries_from_the_shared_log_again(tmp_path):
+    cluster, directory = cluster_in(tmp_path, shared=True), tmp_path / "node-0"
+    await make_history(cluster, 1)
+    store_before = (directory / STORE_FILE).read_bytes()
+    async with running(cluster.server(0)), cluster.client() as client:
+        await client.ship({"MUG": 4}, reference="the-last-sale")
+    (directory / STORE_FILE).write_bytes(store_before)
+    damage(directory, "the-last-sale")
+    async with running(cluster.server(0)), cluster.client() as client:
+        assert await client.available("MUG") == 6
+
+
+async def test_sole_server_does_not_start_without_a_sale_that_it_has_applied(tmp_path):
+    cluster, directory = cluster_in(tmp_path, 1), tmp_path / "node-0"
+    await make_history(cluster, 1)
+    before = files_in(directory)
+    async with running(cluster.server(0)), cluster.client() as client:
+        await client.ship({"MUG": 4})
+    (directory / STORE_FILE).write_bytes(before.pop(STORE_FILE))
+    for name, data in before.items():  # The last writes vanish without a trace.
+        (directory / "journal" / name).write_bytes(data)
+    with pytest.raises(CorruptLog, match=r"part of the journal is missing.*distinv salvage"):
+        await cluster.server(0).__aenter__()
