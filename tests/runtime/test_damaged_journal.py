@@ -74,7 +74,7 @@ async def test_damage_that_the_store_makes_up_for_costs_nothing(tmp_path, count,
         damage(tmp_path / f"node-{number}", where)
     found = verify(tmp_path / "node-0")
     assert bool(found.problems) == bool(found.journal_problem) == (where != "unused space")
-    assert bool(found.warning) == (where == "unused space")
+    assert ("costs nothing" in found.warning) == (where == "unused space")
     async with running(*map(cluster.server, range(count))) as servers, cluster.client() as client:
         assert [each.node_id for each in servers] == ids
         await client.ship({"MUG": 10})
@@ -125,8 +125,8 @@ async def test_server_that_may_have_lost_a_promise_waits_for_a_majority(tmp_path
             await eventually(lambda: victim.status().seq == 11)
             assert victim.node_id != old_id
             assert not victim.status().put_back_us
-    assert files_in(directory / f"outdated-{old_id:016x}") == before or loss == "whole journal"
-    assert len([*directory.glob("outdated-*/store.sqlite3")]) == 1
+    (archive,) = directory.glob("outdated-*")
+    assert files_in(archive) == before
 
 
 async def test_only_the_latest_lost_journal_is_kept(tmp_path):

@@ -143,7 +143,7 @@ async def make_some_history(shop: MemoryCluster) -> None:
 
 
 @about_files
-async def test_sole_server_whose_journal_has_lost_its_identity_does_not_start(
+async def test_sole_server_that_has_lost_its_identity_does_not_start(
     tmp_path: Path,
 ) -> None:
     shop = MemoryCluster(tmp_path, expect=1)

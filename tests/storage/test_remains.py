@@ -117,8 +117,8 @@ def destroy_something(path, random):
     offset = random.randrange(size_bytes // SECTOR_BYTES) * SECTOR_BYTES
     length = min(random.randint(1, 3) * SECTOR_BYTES, size_bytes - offset)
     # No journal can notice that its last writes have vanished without a trace.
-    later = [each.read_bytes() for each in segments(path) if each > segment]
-    has_later_writes = any(_restored(each[SECTOR_BYTES:][:SECTOR_BYTES]) for each in later if each)
+    later = [each.read_bytes()[SECTOR_BYTES:] for each in segments(path) if each > segment]
+    has_later_writes = any(each and _restored(each[:SECTOR_BYTES]) for each in later)
     how = random.choice(["garbage", "cut", "zeros", "delete"][: 4 if has_later_writes else 2])
     if how == "garbage":
         overwrite(segment, offset, random.randbytes(length))
