@@ -32,7 +32,7 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.errors import StorageError
-from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.schema import MEMORY
@@ -79,11 +79,11 @@ def machine_of(voter: NodeId, cluster_id: int) -> StateMachine:
     return machine
 
 
-def _apply(machine: StateMachine, kind: EntryKind, payload: bytes) -> None:
+def _apply(machine: StateMachine, kind: EntryKind, payload: bytes) -> list[Applied]:
     voter = 1 if machine.voters is None else machine.voters[2].ids[0]
     time_us = max(machine.time_us, EPOCH_US) + _ENTRY_US
     entry: Entry = make_entry(machine.position, Ballot(1, voter), time_us, kind, payload)
-    machine.apply(entry)
+    return machine.apply(entry)
 
 
 @cache
@@ -110,8 +110,9 @@ def sample_store(protocol: int = 1) -> bytes:
 
 def _work(machine: StateMachine) -> None:
     """Run every sample command and query in a new session."""
-    session = session_id(machine.position.index + 1, 0)
-    _apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(session, "fuzz")]))
+    nonce = session_id(machine.position.index + 1, 0)
+    (opening,) = _apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(nonce, "fuzz")]))
+    session = opening.session
     encoded = [call.encode() for call in work()]
     commands = [
         SessionCommand(session, number, number - 5, data)
