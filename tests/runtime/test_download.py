@@ -26,6 +26,7 @@ from distinv import (
 from distinv._util.progress import reporting_to
 from distinv.api.backend import backend_of
 from distinv.credentials import Claims, make_claims
+from distinv.inventory.database import check
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.runtime.maintenance.download import download_backup
@@ -155,6 +156,16 @@ async def test_damaged_copies_never_get_the_name(
     monkeypatch.setattr(SnapshotBytes, "read", lambda snapshot, offset, size: bytes(size))
     async with stocked() as (_, client):
         with pytest.raises(StorageError, match=r"(server-\d sent an unusable copy.*hash.*){3}"):
+            await download_backup(client, tmp_path / "backup")
+    assert not list(tmp_path.iterdir())
+
+
+async def test_download_replays_the_history_that_a_snapshot_check_skips(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(check, "_history_problems", lambda *_: iter(["a planted difference"]))
+    async with stocked() as (_, client):
+        with pytest.raises(StorageError, match=r"unusable copy \(a planted difference"):
             await download_backup(client, tmp_path / "backup")
     assert not list(tmp_path.iterdir())
 

@@ -1,7 +1,7 @@
 """Consistency checks that recompute a store's invariants from its rows.
 
-The checks trust no cache or counter, and read the whole store. They verify data directories,
-backups and received snapshots.
+The checks trust no cache or counter, and read the whole store. `problems` verifies data
+directories and backups. `quick_problems` omits the replay, and verifies received snapshots.
 """
 
 from __future__ import annotations
@@ -43,7 +43,14 @@ from distinv.wire.shared_limits import with_shared_limits
 from distinv.wire.versions import Since
 
 Key = tuple[str, str]
-_UNREADABLE = (msgspec.MsgspecError, AttributeError, OverflowError, TypeError, ValueError)
+_UNREADABLE = (
+    msgspec.MsgspecError,
+    AttributeError,
+    OverflowError,
+    RecursionError,
+    TypeError,
+    ValueError,
+)
 
 
 def problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
@@ -53,17 +60,37 @@ def problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
     an attacker. Raises StoreDamaged if the state row is damaged, or sqlite3.Error.
     """
     state = read_state(database)
-    if state.protocol >= Since.CLUSTER_SETTINGS:
-        limits = with_shared_limits(limits, state.limits)
-    for found in (
+    limits = _limits_of(state, limits)
+    yield from quick_problems(database, limits)
+    yield from _run_all(_history_problems(database, state), index_problems(database, state, limits))
+
+
+def quick_problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
+    """Like `problems`, but without comparing the tables and indexes with the history.
+
+    If every row has a checksum, this finds any change to the rows since they were written. It does
+    not find a row that was wrong when it got its checksum.
+    """
+    state = read_state(database)
+    limits = _limits_of(state, limits)
+    yield from _run_all(
         _checksum_problems(database, state),
         _type_problems(database, state),
         _state_problems(database, state, limits),
         _level_problems(database, limits),
-        _history_problems(database, state),
-        index_problems(database, state, limits),
         _location_problems(database),
-    ):
+    )
+
+
+def _limits_of(state: StoreState, configured: Limits) -> Limits:
+    if state.protocol < Since.CLUSTER_SETTINGS:
+        return configured
+    return with_shared_limits(configured, state.limits)
+
+
+def _run_all(*checks: Iterator[str]) -> Iterator[str]:
+    """Yield the problems of each check. A check that meets unreadable data reports that."""
+    for found in checks:
         try:
             yield from found
         except StoreDamaged as error:

@@ -153,6 +153,11 @@ class Database(sqlite3.Connection):
         """Whether the schema has checksums, but some rows may still lack them."""
         return not all(summary.complete for summary in (self.summaries or {}).values())
 
+    @property
+    def has_checksums(self) -> bool:
+        """Whether every row has a checksum."""
+        return self.summaries is not None and not self.is_converting
+
     def tables(self) -> list[Table]:
         """Return the tables that the store has, those of the stock first."""
         names = {name for (name,) in self.execute(_TABLE_NAMES)} - {"state"}

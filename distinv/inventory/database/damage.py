@@ -16,6 +16,17 @@ _DAMAGE_CODES = (
 )
 _DAMAGE_TEXTS = ("Could not decode", "unsupported file format", "no such table", "no such column")
 """The beginnings of the messages for which SQLite or Python has no specific error code."""
+_DISK_CODES = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_FULL)
+
+
+def is_disk_failure(error: BaseException | None) -> bool:
+    """Return whether an error comes from this machine's disk, whatever the file contains.
+
+    SQLite reports some failed reads as corruption, so False proves nothing.
+    """
+    if isinstance(error, sqlite3.Error):
+        return getattr(error, "sqlite_errorcode", 0) & 0xFF in _DISK_CODES
+    return isinstance(error, OSError)
 
 
 def is_damage(error: BaseException) -> bool:

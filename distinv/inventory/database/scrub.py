@@ -92,7 +92,7 @@ def check_on_opening(database: Database) -> None:
     A disk that loses a write in a power failure leaves outdated rows with valid checksums. Only the
     totals reveal them, and SQLite can add those up quickly. Other damage is just recorded.
     """
-    if database.summaries is None or database.is_converting:
+    if not database.has_checksums:
         if sum_of_rows(database) != int.from_bytes(database.state.digest_sum):
             raise StoreDamaged("the store is damaged: the state digest does not match the rows")
         return

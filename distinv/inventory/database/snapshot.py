@@ -4,8 +4,9 @@ A snapshot is a SQLite file without a write-ahead log. It contains the catalog, 
 keys, sessions and their results, the log position and the voters. The server keeps applying
 commands while it makes a snapshot, but the snapshot contains only committed data.
 
-A received snapshot is verified before use. It must match its header, and pass all checks of
-`distinv verify`, so that damage cannot spread from one server to another.
+A received snapshot is verified before use, so that damage cannot spread from one server to another.
+It must match its header, and its rows must match their checksums and the state digest. The history
+is replayed, as by `distinv verify`, only if some rows have no checksum.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
-from distinv.inventory.database.check import problems
+from distinv.inventory.database.check import problems, quick_problems
 from distinv.inventory.database.contents import Database, StoreState, read_state
-from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
+from distinv.inventory.database.damage import SQLITE_ERRORS, is_disk_failure, storage_error
 from distinv.inventory.database.file import FileLock, replace_store, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import MEMORY, check_copy, open_reader
@@ -34,6 +35,8 @@ DIGEST_BYTES = 16
 _STEP_PAGES = 256
 """Pages copied per step: one megabyte, or a few milliseconds of CPU time."""
 _PAUSE_S = 0.002
+_PAGE_BYTES = 4096
+_CHUNK_BYTES = 1 << 20
 _VACUUM_SINCE = (3, 27)
 """The first SQLite version with `VACUUM INTO`."""
 
@@ -219,21 +222,52 @@ def _measure(path: Path) -> tuple[int, bytes]:
 def verify_snapshot(incoming: Path, head: SnapshotHead) -> None:
     """Raise StorageError unless the file `incoming` is intact and matches `head`.
 
-    This replays the whole history, so call it in a worker thread. The store may remain in use.
+    The error is StoreDamaged only if the file arrived intact, and its contents are damaged. This
+    reads the whole file, so call it in a worker thread. The store may remain in use.
     """
-    try:
-        _check_size_and_hash(*_measure(incoming), head)
-    except OSError as error:
-        raise StorageError(f"the snapshot {incoming} cannot be read: {error}") from error
+    _check_hash_of_file(incoming, head, _CHUNK_BYTES)
     try:
         sync_file(incoming)
     except OSError as error:
         raise StorageError(f"the snapshot {incoming} cannot be installed: {error}") from error
+    damage = _find_damage(incoming, head)
+    if damage is None:
+        return
+    # SQLite reports some failed reads as corruption. Real damage is the same on every reading, and
+    # reading each page directly, as SQLite does, reveals a disk that keeps failing.
+    _check_hash_of_file(incoming, head, _PAGE_BYTES)
+    repeated = _find_damage(incoming, head)
+    if repeated is None:
+        return
+    _check_hash_of_file(incoming, head, _PAGE_BYTES)
+    if str(repeated) != str(damage):
+        raise StorageError(
+            f"the snapshot {incoming} cannot be read: two checks gave different results; "
+            "check this machine's disk"
+        )
+    raise damage
+
+
+def _check_hash_of_file(path: Path, head: SnapshotHead, read_bytes: int) -> None:
+    digest = blake2b(digest_size=DIGEST_BYTES)
+    size_bytes = 0
+    with closing(SnapshotFile(path, head)) as file:
+        while chunk := file.read(size_bytes, read_bytes):
+            digest.update(chunk)
+            size_bytes += len(chunk)
+    _check_size_and_hash(size_bytes, digest.digest(), head)
+
+
+def _find_damage(path: Path, head: SnapshotHead) -> StoreDamaged | None:
+    """Check a file on a new connection. Raises StorageError for any fault other than damage."""
     try:
-        with closing(open_reader(str(incoming), immutable=True)) as database:
+        with closing(open_reader(str(path), immutable=True)) as database:
             _check(database, head)
+    except StoreDamaged as damage:
+        return damage
     except OSError as error:
-        raise StorageError(f"the snapshot {incoming} cannot be read: {error}") from error
+        raise StorageError(f"the snapshot {path} cannot be read: {error}") from error
+    return None
 
 
 def install_snapshot(incoming: Path, store_path: Path) -> None:
@@ -313,8 +347,11 @@ def _check(database: Database, head: SnapshotHead) -> None:
                 f"the snapshot (entry {state.index}) does not match its header (entry "
                 f"{head.position.index}): the log position, time or voters differ"
             )
-        problem = next(problems(database), None)
+        find_problems = quick_problems if database.has_checksums else problems
+        problem = next(find_problems(database), None)
         if problem is not None:
             raise StoreDamaged(f"the snapshot is inconsistent: {problem}")
     except SQLITE_ERRORS as error:
+        if is_disk_failure(error):
+            raise StorageError(f"the snapshot cannot be read: {error}") from error
         raise StoreDamaged(f"the snapshot is damaged: {error}") from error

@@ -34,6 +34,7 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
+from distinv.inventory.database.damage import is_disk_failure
 from distinv.inventory.database.file import start_writeback
 from distinv.inventory.database.snapshot import verify_snapshot
 from distinv.runtime.maintenance.copies import (
@@ -244,9 +245,9 @@ class _Download:
         report("checking the file")
         try:
             verify_snapshot(path, head)
-            problem = read_with(path, first_problem)
+            problem = read_with(path, first_problem)  # A backup also needs the replay.
         except StorageError as error:
-            if isinstance(error.__cause__, OSError):
+            if is_disk_failure(error.__cause__):
                 raise
             problem = str(error)
         if problem is not None:
