@@ -13,6 +13,7 @@ voter keeps running until a majority of the new set knows that this second entry
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
 from typing import TYPE_CHECKING
 
@@ -20,7 +21,7 @@ from attrs import define, evolve
 
 from distinv.core.autopilot import Member, best_voters
 from distinv.core.bootstrap import odd_voters
-from distinv.core.events import AdminResult, VoteChange
+from distinv.core.events import AdminResult, MembersChanged, VoteChange
 from distinv.core.quorum import is_quorum
 from distinv.core.readiness import Readiness
 from distinv.core.replica import Replica
@@ -67,6 +68,8 @@ class Reconfiguration:
         A follower is keeping up if it has stored everything that was committed a second ago.
         """
         self._readiness = Readiness(node, leader)
+        self.voter_entries_stored: dict[NodeId, int] = {}
+        """The number of voter entries that each follower had stored at the last heartbeat."""
         self.requests: list[_VoteRequest] = []
         self._transfers: list[int] = []
         """Ids of the requests that are waiting for a leadership transfer to finish."""
@@ -257,12 +260,27 @@ class Reconfiguration:
             self._commits.append((node.now, node.commit))
             while self._commits[1][0] <= node.now - node.timing.autopilot_us:
                 self._commits.popleft()
+        self._report_stored_entries()
         self._append_again()
         if node.now < self._next_check_at:
             return
         self._next_check_at = node.now + node.timing.autopilot_us
         self._settle_requests()
         self._run_autopilot()
+
+    def _report_stored_entries(self) -> None:
+        """Emit `MembersChanged` once a follower has stored a voter set.
+
+        A new voter waits for this news before it reports that it is ready.
+        """
+        indexes = self._node.log.voter_indexes
+        stored = {
+            peer: bisect_right(indexes, progress.verified)
+            for peer, progress in self._leader.followers
+        }
+        if stored != self.voter_entries_stored:
+            self.voter_entries_stored = stored
+            self._node.emit(MembersChanged())
 
     def _append_again(self) -> None:
         """Append the latest voter set a second time, as soon as it is committed."""

@@ -16,6 +16,7 @@ from distinv.inventory.protocol.commands import decode_command, kind_of
 from distinv.inventory.protocol.outcomes import Accepted, Cancelled, TextRejection, decode_outcome
 from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, Synced, Tick
 from distinv.server.engine import Engine
+from distinv.server.peers.stop_safety import membership_problem
 from distinv.storage.api import EntryRecord, Record, Storage
 from distinv.wire.messages import DiskSpace, Request
 
@@ -125,7 +126,14 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         store_problem=engine.maintenance.problem,
         withdrawn=node.withdrawn,
         repairs=engine.maintenance.repairs,
+        membership_problem=_membership_problem_of(engine),
     )
+
+
+def _membership_problem_of(engine: Engine) -> str:
+    is_fetching = engine.maintenance.fetch.source is not None
+    server_list = engine.peers.announcer.server_list
+    return membership_problem(engine.node, server_list, is_fetching=is_fetching)
 
 
 def _progress_of(engine: Engine) -> Progress:

@@ -106,6 +106,8 @@ class Tick:
     """Whether the server serves no clients until its store is repaired."""
     repairs: int = 0
     """Number of times that the server has replaced a damaged store since it started."""
+    membership_problem: str = ""
+    """The reason why it is not yet safe to stop another server, if this server knows of one."""
 
 
 @frozen

@@ -161,7 +161,11 @@ class ServerMetrics(Collector):
         return ""
 
     def why_not_ready(self) -> str:
-        """Return why the server cannot serve clients, or an empty string if it is ready."""
+        """Return why the server is not ready, or an empty string if it is.
+
+        A ready server can serve clients. If three or more servers are running and all are ready,
+        it is safe to stop any one of them.
+        """
         tick = self._tick
         if problem := self.why_not_healthy():
             return problem
@@ -177,7 +181,9 @@ class ServerMetrics(Collector):
             )
         if (stalled_s := tick.stalled_us // _SECOND_US) >= READY_STALL_MAX_S:
             return f"the server has waited {stalled_s} s for a commit"
-        return f"the server is {tick.lag} log entries behind" if tick.lag > READY_LAG_MAX else ""
+        if tick.lag > READY_LAG_MAX:
+            return f"the server is {tick.lag} log entries behind"
+        return tick.membership_problem
 
     @contextmanager
     def serving(self, host: str, port: int) -> Iterator[tuple[str, int]]:

@@ -159,6 +159,7 @@ def test_healthz_and_readyz_report_the_server_state(monkeypatch):
             (evolve(well, lag=5_000), (503, "the server is 5000 log entries behind\n")),
             (evolve(well, stalled_us=7_000_000), (503, "the server has waited 7 s for a commit\n")),
             (evolve(well, withdrawn=True), (503, "the server is repairing its store\n")),
+            (evolve(well, membership_problem="no vote"), (503, "no vote\n")),
             (well, (200, "ok\n")),
         ):
             metrics.on_events([tick])

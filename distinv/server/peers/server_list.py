@@ -23,6 +23,11 @@ from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon, ServerInfo, Servers
 
+_ABSENCE_TIMEOUTS = 3
+"""Multiple of `quorum_us` within which even a busy leader has reported a server that stopped."""
+_REFRESH_BEACONS = 3
+"""Multiple of `beacon_us` within which a leader has reported a change that no event announces."""
+
 
 @frozen
 class _BeaconInfo:
@@ -54,6 +59,10 @@ class ServerList:
         """The most recently seen servers."""
         self._leader_list: Servers | None = None
         """The latest list received from a leader."""
+        self._first_list_at = now
+        self._latest_list_at = now
+        self._voter_entries_stored: dict[NodeId, int] = {}
+        """The value of `Reconfiguration.voter_entries_stored` when the list was last sent."""
         self.is_changed = False
         """Whether the list may have changed since it was last sent."""
         self._sent_to_clients: Servers | None = None
@@ -85,6 +94,9 @@ class ServerList:
         if message.leader != source or message.ballot.node != source:
             return
         if message.ballot >= self._node.leader_ballot:
+            if self._leader_list is None:
+                self._first_list_at = self._node.now
+            self._latest_list_at = self._node.now
             infos = message.servers[: self._limits.servers_max]
             self._leader_list = replace(message, servers=infos)
             self.is_changed = True
@@ -141,6 +153,9 @@ class ServerList:
             newcomers = [*self._client_handler.clients]
         self._client_handler.outbox += [(client, servers) for client in newcomers]
         if isinstance(role, Leader):
+            if role.changes.voter_entries_stored != self._voter_entries_stored:
+                self._voter_entries_stored = role.changes.voter_entries_stored
+                self._sent_to_peers.clear()
             self._send_to_peers(role.peers, replace(servers, leader=node.self_id), now)
         else:
             self._sent_to_peers.clear()
@@ -154,6 +169,46 @@ class ServerList:
         self._sent_to_peers = {
             peer: each for peer, each in self._sent_to_peers.items() if peer in peers
         }
+
+    # --- the leader's view of the running servers ---------------------------------------------
+
+    def stored_indexes(self) -> dict[NodeId, int]:
+        """Return the last log index that each running server has stored, or 0 if it is unknown."""
+        node = self._node
+        stored = {}
+        if isinstance(node.role, Leader):
+            for peer, progress in node.role.followers:
+                if progress.in_ballot and node.role.reaches(peer):
+                    stored[peer] = progress.verified
+        elif self._leader_list is not None:
+            for info in self._leader_list.servers:
+                if info.role != "unreachable":
+                    stored[NodeId(info.node)] = self._stored_index(info)
+        stored[node.self_id] = node.durability.durable_index
+        return stored
+
+    def _stored_index(self, info: ServerInfo) -> int:
+        """Return a server's position according to the leader's list.
+
+        A leader of release 0.4 or earlier does not resend the list for a new index alone. It does
+        resend it if a lag changes, so the lags in a list that was not replaced are still valid.
+        """
+        age_us = self._node.now - self._latest_list_at
+        is_confirmed = age_us > _REFRESH_BEACONS * self._timing.beacon_us
+        if is_confirmed and info.index and info.lag is not None:
+            return max(info.index, self._node.commit - info.lag)
+        return info.index
+
+    def shows_absent_servers(self) -> bool:
+        """Return whether the current leader has had time to report the servers that had stopped
+        when this server started, such as the server that this one replaces.
+        """
+        node = self._node
+        if isinstance(node.role, Leader):
+            return True
+        if self._leader_list is None or self._leader_list.ballot != node.leader_ballot:
+            return False
+        return node.now - self._first_list_at >= _ABSENCE_TIMEOUTS * self._timing.quorum_us
 
     # --- the list -----------------------------------------------------------------------------
 

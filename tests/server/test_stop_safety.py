@@ -1,0 +1,267 @@
+"""If three or more running servers all pass `/readyz`, stopping any one of them is safe."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from attrs import evolve
+from virtual_cluster import MS, CheckedServer, VirtualCluster, shown
+
+from distinv.api import calls
+from distinv.core.quorum import is_quorum
+from distinv.core.reconfiguration import Reconfiguration
+from distinv.runtime.instrumentation import tick_of
+from distinv.telemetry.metrics import ServerMetrics
+from distinv.testing.virtual_hosts import Server
+
+SECOND = 1_000 * MS
+
+
+class Shop(VirtualCluster):
+    """A cluster whose `wait` checks the invariant after every event."""
+
+    def __init__(self, servers: int, *, late: int = 0, seed: int = 1) -> None:
+        super().__init__(servers, late=late, seed=seed)
+        self._metrics = ServerMetrics()
+
+    @property
+    def running(self) -> list[Server]:
+        return [server for server in self.servers if server.alive]
+
+    @property
+    def followers(self) -> list[Server]:
+        return [server for server in self.running if votes(server) and not server.serves]
+
+    def why_not_ready(self, server: Server) -> str:
+        self._metrics.on_events([tick_of(server.engine, 0, {})])
+        return self._metrics.why_not_ready()
+
+    def unready(self) -> list[Server]:
+        return [server for server in self.running if self.why_not_ready(server)]
+
+    def are_all_ready(self) -> bool:
+        return not any(map(self.why_not_ready, self.running))
+
+    def check(self) -> None:
+        running = self.running
+        if len(running) < 3 or not self.are_all_ready():
+            return
+        for stopped in running:
+            survivors = [server for server in running if server is not stopped]
+            ids = [server.id for server in survivors]
+            for survivor in survivors:
+                assert is_quorum(survivor.engine.node.sets, ids), (stopped.name, survivor.name)
+
+    def wait(self, holds: Callable[[], object], *, ready: list[Server] | None = None) -> None:
+        """Run until `holds()`. The servers in `ready` must stay ready."""
+
+        def step() -> object:
+            self.check()
+            for server in ready or ():
+                assert self.why_not_ready(server) == "", server.name
+            return holds()
+
+        self.until(step)
+
+    def wait_all_ready(self, *, ready: list[Server] | None = None) -> None:
+        self.wait(self.are_all_ready, ready=ready)
+
+    def watch(self, duration_us: int, *, ready: list[Server] | None = None) -> None:
+        end = self.now + duration_us
+        self.wait(lambda: self.now >= end, ready=ready)
+
+    def open(self, voters: int) -> None:
+        """Wait until the cluster has this many voters, and all servers are ready."""
+        self.settle()
+        self.put_mugs()
+        self.wait(lambda: sum(map(votes, self.running)) == voters and self.are_all_ready())
+        self.watch(4 * self.timing.heartbeat_us)
+
+    def replace(self, old: Server, *, number: int | None = None) -> Server:
+        """Crash a server, and start an empty one at once, by default under the same name."""
+        old.crash()
+        new = CheckedServer(self, number or int(old.name[1:]), expect=3)
+        self.servers[self.servers.index(old)] = new
+        new.start()
+        return new
+
+    def remove(self, server: Server) -> None:
+        self.leader.engine.change_vote(server.id, self.now, votes=False)
+        self.leader.wake()
+
+    def sell(self) -> None:
+        assert self.ends(self.till.submit(calls.adjust("mug", 1))).error is None
+
+    def slow_down(self, server: Server) -> None:
+        """Delay everything that the leader sends to `server`, without causing an election."""
+        route = (self.leader.address, server.address)
+
+        def intercept(source, destination, data) -> bool:
+            if (source, destination) != route:
+                return True
+            self.after(100 * MS, self.deliver, source, destination, data)
+            return False
+
+        self.intercept = intercept
+
+
+def votes(server: Server) -> bool:
+    return server.engine.node.is_voter(server.id)
+
+
+@pytest.mark.parametrize(("servers", "voters"), [(3, 3), (4, 3), (5, 5)])
+def test_all_servers_can_be_replaced_in_turn_by_readiness_alone(servers: int, voters: int) -> None:
+    shop = Shop(servers)
+    shop.open(voters)
+    for old in list(shop.servers):
+        shop.replace(old)
+        shop.wait_all_ready()
+    shop.settle().crash()
+    shop.sell()
+
+
+def test_voters_stay_ready_while_a_follower_is_replaced() -> None:
+    shop = Shop(3)
+    shop.open(3)
+    old, other = shop.followers
+    new = shop.replace(old)
+    shop.wait_all_ready(ready=[shop.leader, other])
+    assert votes(new)
+
+
+def test_replacement_with_another_name_is_ready_once_the_old_voter_is_removed() -> None:
+    shop = Shop(3)
+    shop.open(3)
+    old, other = shop.followers
+    new = shop.replace(old, number=9)
+    shop.watch(8 * SECOND, ready=[shop.leader, other])
+    assert "cannot lose a voter" in shop.why_not_ready(new)
+    shop.remove(old)
+    shop.wait_all_ready(ready=[shop.leader, other])
+
+
+def test_new_voter_waits_until_the_others_know_that_its_vote_is_committed() -> None:
+    shop = Shop(3)
+    shop.open(3)
+    old, other = shop.followers
+    shop.slow_down(other)
+    new = shop.replace(old)
+    shop.wait(lambda: len(new.engine.node.sets) == 1 and votes(new))
+    assert "waiting for the other voters" in shop.why_not_ready(new)
+    shop.wait_all_ready()
+
+
+def test_new_voter_becomes_ready_under_a_leader_that_does_not_report_progress(monkeypatch) -> None:
+    """A leader of release 0.4 sends no new list to an idle cluster after a promotion."""
+    monkeypatch.setattr(Reconfiguration, "_report_stored_entries", lambda self: None)
+    shop = Shop(3)
+    shop.open(3)
+    old, other = shop.followers
+    shop.replace(old)
+    shop.wait_all_ready(ready=[shop.leader, other])
+
+
+def test_new_voter_is_ready_within_a_few_heartbeats_of_its_promotion() -> None:
+    shop = Shop(3)
+    shop.open(3)
+    new = shop.replace(shop.followers[0])
+    shop.wait(lambda: votes(new))
+    shop.watch(4 * shop.timing.heartbeat_us)
+    assert shop.unready() == []
+
+
+def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
+    shop = Shop(4)
+    shop.open(3)
+    (learner,) = [server for server in shop.servers if not votes(server)]
+    shop.leader.crash()
+    shop.until(lambda: learner.engine.node.leader is None)
+    shop.watch(5 * SECOND)
+    assert shop.unready() == [learner]
+
+
+@pytest.mark.parametrize(("servers", "voters", "is_ready"), [(4, 3, False), (6, 5, True)])
+def test_learner_is_ready_while_the_voters_have_a_spare(
+    servers: int, voters: int, is_ready: bool
+) -> None:
+    shop = Shop(servers)
+    shop.open(voters)
+    (learner,) = [server for server in shop.servers if not votes(server)]
+    absent, *others = shop.followers
+    absent.crash()
+    shop.until(lambda: shown(learner)[absent.name][0] == "unreachable")
+    shop.watch(2 * SECOND, ready=[shop.leader, *others])
+    assert shop.unready() == ([] if is_ready else [learner])
+    absent.start()
+    shop.wait_all_ready(ready=[shop.leader, *others])
+
+
+def test_removed_server_is_ready_once_a_learner_has_its_vote() -> None:
+    shop = Shop(4)
+    shop.open(3)
+    removed = shop.followers[0]
+    shop.remove(removed)
+    shop.wait(lambda: removed.engine.node.abstains and shop.are_all_ready())
+    shop.watch(5 * SECOND, ready=shop.running)
+    assert not votes(removed)
+
+
+def test_growing_from_one_voter_to_three() -> None:
+    shop = Shop(0)
+    first, second, third = shop.servers = [CheckedServer(shop, number) for number in (1, 2, 3)]
+    first.start()
+    shop.open(1)
+    second.start()
+    shop.wait_all_ready(ready=[first])
+    assert not votes(second)
+    third.start()
+    shop.wait_all_ready(ready=[first])
+    first.crash()
+    shop.sell()
+
+
+def test_leader_is_not_ready_while_two_of_five_voters_are_down() -> None:
+    shop = Shop(5)
+    shop.open(5)
+    first, second, *others = shop.followers
+    first.crash()
+    shop.watch(2 * SECOND, ready=shop.running)
+    second.crash()
+    shop.until(lambda: shown(shop.leader)[second.name][0] == "unreachable")
+    shop.watch(2 * SECOND, ready=others)
+    assert shop.unready() == [shop.leader]
+    # The dead voters are dropped. A follower that has not learned this still needs three of five.
+    shop.slow_down(others[0])
+    shop.remove(first)
+    shop.wait_all_ready(ready=others)
+    shop.leader.crash()
+    shop.sell()
+
+
+def test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small() -> None:
+    shop = Shop(3, late=3)
+    limits = evolve(shop.config.limits, log_keep_entries=2)
+    for server in shop.servers:
+        server.config = evolve(shop.config, limits=limits)
+        server.start()
+    shop.open(3)
+    away = shop.followers[0]
+    away.crash()
+    for _ in range(10):
+        shop.sell()
+    end = away.engine.node.log.last_index
+    shop.until(lambda: shop.leader.engine.node.log.base.index > end, 300 * SECOND)
+    away.start()
+    shop.till.submit(calls.adjust("mug", 1))  # Its entry can arrive before the first heartbeat.
+    shop.wait(lambda: not shop.why_not_ready(away))
+    assert away.engine.node.log.base.index > end
+
+
+def test_readiness_does_not_flap_under_load() -> None:
+    shop = Shop(4)
+    shop.open(3)
+    shop.followers[0].sync_us = 200 * MS
+    for _ in range(50):
+        shop.till.submit(calls.adjust("mug", 1))
+        shop.watch(40 * MS, ready=shop.running)
