@@ -167,6 +167,15 @@ class Applier:
         self._client_handler.on_installed()
         self.resume()
 
+    def on_reopened(self, machine: Machine, now: int) -> None:
+        """Switch to `machine`, whose position is in the log, and apply the later entries again."""
+        self.use(machine)
+        self._control.keys.enforce(machine.dropped_keys)
+        follow_limits(self._context)
+        self._context.step(events.EntryApplied(machine.position.index), now)
+        self._control.plugins.follow(machine.plugins, now)
+        self._maintenance.has_work = True
+
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Switch to `machine`, which was opened on a received snapshot."""
         index = head.position.index

@@ -238,3 +238,33 @@ def damage_history(store):
         while not database.total_changes:
             database.execute("UPDATE ledger SET actor = 'tilt' WHERE seq >= 2")
             database.execute("UPDATE ledger_blocks SET body = zeroblob(length(body))")
+
+
+@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_read_error_on_all_servers_passes_without_a_restart(tmp_path, shared, is_lost):
+    cluster = short_log(tmp_path, shared=shared)
+    async with running(*map(cluster.server, (1, 2, 3))) as servers, cluster.client() as client:
+        await stock(client, servers[0])
+        await client.ship({"MUG": 2})
+        error = StoreDamaged("database disk image is malformed")
+        for server in servers:
+            machine = server._engine.machine
+            (machine._connection.fail if is_lost else machine._database.note_damage)(error)
+        await eventually(lambda: all(each.status().store_problem for each in servers))
+        await eventually(lambda: not any(each.status().store_problem for each in servers))
+        await client.ship({"MUG": 3})
+        assert await client.available("MUG") == 4
+
+
+async def test_real_damage_stays_marked_although_nobody_can_repair_it(tmp_path, caplog):
+    cluster = short_log(tmp_path, expect=1)
+    async with running(cluster.server(1)) as (server,), cluster.client() as client:
+        await stock(client, server)
+        with closing(sqlite3.connect(tmp_path / "node-1" / STORE_FILE)) as database, database:
+            assert database.execute("UPDATE ledger SET actor = 'x' WHERE seq = 3").rowcount
+        with pytest.raises(StoreDamaged):
+            await client.ledger()
+        await anyio.sleep(15)
+        assert server.status().store_problem
+        assert "passed a full check" not in caplog.text

@@ -15,6 +15,7 @@ Invariants:
 6. A command is rejected for damage only if no other server can apply its entry. No reply is sent,
    and no server may join, until the store is durable and the entry has left the journal.
 7. Only a server's own check marks its store as damaged. Another server's report just starts one.
+   A full check that passes clears the mark (`runtime/recheck.py`).
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from distinv.server.background_jobs import BackgroundJob
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.peers.server_list import ServerList
+from distinv.server.store.machine import Machine
 from distinv.server.store.maintenance import Maintenance
 from distinv.wire.messages import ServerInfo, StoreReport
 from distinv.wire.versions import Since
@@ -71,6 +73,8 @@ class Repair:
         self._report_at = self._scrub_at = now + timing.compare_us
         self._reported_index = 0
         self._serve_from = 0
+        self._has_source = False
+        """Whether another server could replace this server's store."""
         self._backoff_us = timing.compare_us
 
     # --- finding damage -----------------------------------------------------------------------
@@ -159,16 +163,20 @@ class Repair:
             self.damage = _OUTVOTED
             self._context.stores.mark_outvoted()
         if is_outvoted or (self.damage and not self._context.machine.is_usable):
-            self._withdraw(True)
-            self._node.has_store = False
-            self._context.machine.abandon()
-            self._applier.use(self._context.stores.stand_in())
+            self.give_up_store()
         problem = f"has a damaged store: {self.damage}"[:TEXT_CHARS_MAX] if self.damage else ""
         if not problem and self._comparison.is_disputed(reports, majority):
             problem = f"has a disputed store: {_DISPUTED}"
         if problem and problem != maintenance.problem:
             self._context.log(f"this server {problem}", "error" if self.damage else "warning")
         maintenance.problem, self._node.is_suspect = problem, bool(problem)
+
+    def give_up_store(self) -> None:
+        """Close the store without flushing it, and continue on a stand-in."""
+        self._withdraw(True)
+        self._node.has_store = False
+        self._context.machine.abandon()
+        self._applier.use(self._context.stores.stand_in())
 
     def _respond(
         self, others: dict[NodeId, ServerInfo], reports: dict[NodeId, StoreReport], now: int
@@ -182,6 +190,7 @@ class Repair:
             sources = [peer for peer in intact if reports[peer].applied >= base]
             sources = sources or [peer for peer in others if self._is_older(others[peer])]
             node.log.evict_bodies(applier.commit)
+        self._has_source = bool(sources)
         is_relieved = any(
             (others[peer].votes or not node.voters)
             and not (peer in reports and reports[peer].withdrawn)
@@ -245,6 +254,23 @@ class Repair:
                 self._context.send(peer, replace(report, rejected=b""), now)
             elif server.address and server.role != "unreachable" and not endpoint.connected(peer):
                 endpoint.connect(peer, server.address, now)
+
+    @property
+    def needs_recheck(self) -> bool:
+        """Whether only a check of its own store could rid this server of its damage."""
+        if not self.damage or self._has_source:
+            return False
+        # An entry that was rejected for damage must not be applied again (invariant 6).
+        return not self._maintenance.purge_index
+
+    def on_reopened(self, machine: Machine, now: int) -> None:
+        """Continue on the server's own store, which has passed a full check."""
+        self.damage = ""
+        self.due_at = 0
+        self._serve_from = self._applier.commit
+        self._node.has_store = True
+        self._context.log("the store has passed a full check; check the disk", "warning")
+        self._applier.on_reopened(machine, now)
 
     def on_installing(self, now: int) -> None:
         """Prepare for a verified snapshot to take the place of the store."""
