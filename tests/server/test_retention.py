@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from repair_kit import Shop
+from repair_kit import Shop, damage_history, repairs, scrub_now
 
 from distinv.api import calls
 from distinv.config import SECOND
@@ -80,3 +80,16 @@ def test_held_log_is_bounded(bound):
     sell_for(shop, 22)
     assert base_of(shop.leader) > base
     assert shop.leader.logged("that a lagging server still needs")
+
+
+def test_damaged_server_holds_its_own_log_until_a_slow_snapshot_is_ready():
+    """Compacting would outdate the request, and the server would start over with another peer."""
+    shop = Shop(keep=2)
+    damaged = shop.followers[0]
+    for server in shop.servers:
+        server.engine.maintenance.sender._next_snapshot_at = shop.now + 25 * SECOND
+    damage_history(damaged)
+    scrub_now(damaged)
+    sell_for(shop, 30)
+    assert len(damaged.logged("requesting a snapshot")) == 1
+    assert repairs(damaged) == 1

@@ -156,7 +156,10 @@ class Maintenance:
         if self.journal_scrub.needs_compaction:
             index = min(position.index, self.journal_scrub.damaged_to)
             self._step(StoreDurable(index, keep_recent=False), now)
-        limit = self.retention.compaction_limit(self.sender.floor(), now)
+        floor = self.sender.floor()
+        if node.is_repairing:
+            floor = node.log.base.index  # The source may still be making the requested snapshot.
+        limit = self.retention.compaction_limit(floor, now)
         self._step(StoreDurable(min(position.index, limit)), now)
 
     def on_unreadable_entries(self, problem: str, last_index: int) -> None:
