@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import shutil
-from collections.abc import Callable
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -57,4 +60,123 @@ def test_commands_fail_if_the_file_was_removed_or_replaced(
         with pytest.raises(StorageError, match="removed, moved or replaced"):
             store.receive({"A": 1})
         with pytest.raises(StorageError, match="removed, moved or replaced"):
+            store.receive({"A": 1})
+
+
+SIDE_FILES = ["-wal", "-shm", ".lock"]
+READ = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute('PRAGMA user_version')"
+only_on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's file locks")
+
+
+def read_in_another_process(path: Path) -> None:
+    subprocess.run([sys.executable, "-c", READ, path], check=True)
+
+
+def units_after_a_crash(path: Path) -> int:
+    """Return the stock that a restart would find if the process died now."""
+    crashed = path.parent.with_name("crashed")
+    subprocess.run(["cp", "-R", path.parent, crashed], check=True)
+    with InventoryStore(crashed / path.name) as store:
+        return store.available("A")
+
+
+@pytest.fixture
+def path(tmp_path: Path) -> Path:
+    (tmp_path / "shop").mkdir()
+    return tmp_path / "shop" / "store.db"
+
+
+@pytest.fixture
+def store(path: Path) -> Iterator[InventoryStore]:
+    with InventoryStore(path) as store:
+        store.put_item("A")
+        store.receive({"A": 10})
+        yield store
+
+
+@only_on_linux
+def test_sales_continue_after_the_application_copies_its_open_store(
+    store: InventoryStore, path: Path, tmp_path: Path
+) -> None:
+    """The copy released SQLite's locks, so the next reader deleted the write-ahead log."""
+    shutil.copytree(path.parent, tmp_path / "copy")
+    read_in_another_process(path)
+    store.ship({"A": 1})
+    assert units_after_a_crash(path) == 9
+
+
+@only_on_linux
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_child_that_closes_the_store_leaves_it_guarded(
+    store: InventoryStore, path: Path, tmp_path: Path
+) -> None:
+    child = os.fork()
+    if child == 0:
+        try:
+            store.close()
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    shutil.copy(path, tmp_path / "copy")
+    read_in_another_process(path)
+    store.ship({"A": 1})
+    assert units_after_a_crash(path) == 9
+
+
+@pytest.mark.parametrize("ending", ["store.close()", "del store", "pass"])
+def test_program_that_ends_leaves_no_write_ahead_log(ending: str, path: Path) -> None:
+    program = "import distinv; store = distinv.InventoryStore('store.db'); store.put_item('A'); "
+    subprocess.run([sys.executable, "-c", program + ending], cwd=path.parent, check=True)
+    assert {each.name for each in path.parent.iterdir()} == {"store.db", "store.db.lock"}
+
+
+@pytest.mark.parametrize("suffix", SIDE_FILES)
+@pytest.mark.parametrize("happens", [remove, replace_with_a_copy])
+def test_lost_side_file_refuses_the_next_sale_and_keeps_the_earlier_ones(
+    happens: Callable[[Path], None], suffix: str, store: InventoryStore, path: Path
+) -> None:
+    happens(Path(f"{path}{suffix}"))
+    with pytest.raises(StorageError, match=f"store.db{suffix} was removed, moved or replaced"):
+        store.ship({"A": 1})
+    assert units_after_a_crash(path) == 10
+
+
+def test_outdated_write_ahead_log_is_not_left_next_to_the_store(
+    store: InventoryStore, path: Path, tmp_path: Path
+) -> None:
+    outdated = shutil.copy(f"{path}-wal", tmp_path / "outdated")
+    store.ship({"A": 1})
+    os.replace(outdated, f"{path}-wal")
+    with pytest.raises(StorageError, match="removed, moved or replaced"):
+        store.ship({"A": 1})
+    assert units_after_a_crash(path) == 9
+
+
+@pytest.mark.parametrize("suffix", ["", *SIDE_FILES])
+@pytest.mark.parametrize("step", ["flush", "checkpoint", "snapshot"])
+def test_server_relies_on_no_file_that_was_removed(step: str, suffix: str, path: Path) -> None:
+    log = Log(StateMachine(str(path)))
+    log.set_voters()
+    steps = {
+        "checkpoint": log.machine.checkpointer(),
+        "snapshot": log.machine.snapshot_writer(path.with_name("snapshot")),
+        "flush": log.machine.flush,
+    }
+    log.open()
+    Path(f"{path}{suffix}").unlink()
+    with pytest.raises(StorageError, match="removed, moved or replaced"):
+        steps[step]()
+    log.machine.abandon()
+
+
+def test_store_works_through_a_link_and_after_a_change_of_directory(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("link").symlink_to(path)
+    with InventoryStore("link") as store:
+        monkeypatch.chdir(path.parent)
+        store.put_item("A")
+        Path(f"{path}-wal").unlink()
+        with pytest.raises(StorageError, match="-wal was removed"):
             store.receive({"A": 1})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -31,19 +32,43 @@ class StoreConnection:
             self.database = open_database(path, durable=durable)
             if self.file is not None:
                 self.file.watch()
+                # A program that never closes its store must still leave a complete file.
+                weakref.finalize(self, self.file.release_guard)
         except BaseException:
             self.close()
             raise
 
     def commit(self) -> None:
-        """Commit the open transaction, and check that a durable store's file is still in place."""
+        """Commit the open transaction. Raises StorageError if the files are not in their place."""
+        self.check_in_place()  # This keeps a refused command from taking effect.
         self.database.execute("COMMIT")
-        if self._is_durable and self.file is not None:
-            self.file.check_path()
+        self.check_in_place()
+
+    def check_in_place(self) -> None:
+        """Raise StorageError if the store's files are not in their place. Use this in `guard`."""
+        if self.file is None:
+            return
+        try:
+            self.file.check_in_place()
+        except StorageError:
+            if self._is_durable:  # A server has the same changes in its journal.
+                self._rescue_wal(self.file)
+            raise
+
+    def _rescue_wal(self, file: StoreFile) -> None:
+        """Copy the commits into the store's file, while SQLite still has a deleted log open."""
+        with suppress(OSError, *SQLITE_ERRORS):
+            self.database.rollback()
+            checkpoint = self.database.execute("PRAGMA wal_checkpoint(PASSIVE)")
+            busy, frames, copied = checkpoint.fetchone()
+            if not busy and frames == copied:
+                file.remove_foreign_wal()
 
     def close(self) -> None:
         """Close without committing. Calling this again has no effect."""
         self.fatal_error = self.fatal_error or StorageError(f"the store {self._path} is closed")
+        if self.file is not None:
+            self.file.prepare_to_close()
         database = getattr(self, "database", None)
         if database is not None:
             database.close()
@@ -100,6 +125,7 @@ class StoreConnection:
 
         def write() -> Snapshot:
             with file.in_use():
+                file.check_in_place()
                 return write_snapshot(file.path, path)
 
         return write

@@ -3,7 +3,7 @@
 The design avoids two SQLite pitfalls ("How To Corrupt An SQLite Database File", sections 2.2 and
 4.2). First, closing *any* descriptor of a file releases all of the process's locks on that file.
 Second, SQLite matches a write-ahead log to its database only by file name, so a stale log can
-corrupt a new database.
+corrupt a new database. `wal_guard` covers the descriptors that the application closes.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from shlex import quote
 from threading import Lock
+from typing import NamedTuple, NoReturn
 
 from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.platforms import require_posix
@@ -24,6 +25,7 @@ from distinv.errors import StorageError
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader, open_second
+from distinv.inventory.database.wal_guard import WalGuard
 
 if sys.platform != "win32":
     import fcntl
@@ -45,6 +47,20 @@ def sharing_advice(path: object) -> str:
         f"{quote(str(path))} --cluster shop --data shop-data --keep-numbers` and `distinv serve "
         "--cluster shop --data shop-data`, and use distinv.sync.InventoryClient('shop') in each."
     )
+
+
+class _OpenFile(NamedTuple):
+    """A file that this process keeps open, so that no other file can get its inode."""
+
+    path: str
+    status: os.stat_result
+
+    def is_in_place(self) -> bool:
+        try:
+            found = os.stat(self.path)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+        return found.st_ino == self.status.st_ino and found.st_dev == self.status.st_dev
 
 
 class FileLock:
@@ -71,6 +87,7 @@ class FileLock:
                 f"the store {path} cannot be locked: {error}; put it on a local disk, because "
                 "network file systems often do not support locks"
             ) from error
+        self.file = _OpenFile(str(lock.absolute()), os.fstat(self._descriptor))
 
     def close(self) -> None:
         os.close(self._descriptor)
@@ -85,8 +102,8 @@ class StoreFile:
 
     def __init__(self, path: str) -> None:
         """Lock the file. Raises StorageError if it is in use, or is a damaged backup."""
-        self.path = path
         self._lock = FileLock(path)
+        self.path = str(Path(path).absolute())  # The application may change its directory.
         try:
             finish_install(path)
             verify_checksum(Path(path))
@@ -99,6 +116,12 @@ class StoreFile:
         self._mutex = Lock()
         self._syncing = Lock()
         self._descriptor: int | None = None
+        self._shared_memory: int | None = None
+        """A descriptor of the `-shm` file, for the guard."""
+        self._guard: WalGuard | None = None
+        self._store: _OpenFile | None = None
+        self._wal_files: tuple[_OpenFile, ...] = ()
+        """The write-ahead log and its `-shm` file, until SQLite is allowed to delete them."""
         self._users = 0
         self._closed = False
         self._failed = False
@@ -106,16 +129,40 @@ class StoreFile:
         """The last position known to be durable. It never decreases; guarded by `_syncing`."""
 
     def watch(self) -> None:
-        """Open the file descriptor that all later syncs use. Raises StorageError.
+        """Note which files SQLite has opened, and guard them. Raises StorageError.
 
-        The descriptor stays open until the store is closed. A short-lived descriptor could miss
-        earlier write errors, and closing it would release SQLite's locks.
+        All later syncs use one descriptor, which stays open until the store is closed. A
+        short-lived one could miss earlier write errors, and closing it would release SQLite's locks.
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
+            self._store = _OpenFile(self.path, os.fstat(self._descriptor))
+            self._watch_wal(self._descriptor)
             sync_directory(Path(self.path).parent)
         except OSError as error:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
+
+    def _watch_wal(self, store: int) -> None:
+        real = os.path.realpath(self.path)  # SQLite follows symbolic links.
+        wal, shared_memory = f"{real}-wal", f"{real}-shm"
+        if not os.path.exists(shared_memory):
+            return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
+        self._shared_memory = os.open(shared_memory, os.O_RDONLY | os.O_CLOEXEC)
+        self._guard = WalGuard(store, self._shared_memory)
+        self._wal_files = (
+            _OpenFile(wal, os.stat(wal)),
+            _OpenFile(shared_memory, os.fstat(self._shared_memory)),
+        )
+
+    def release_guard(self) -> None:
+        """Allow the last connection to merge the write-ahead log into the file when it closes."""
+        if self._guard is not None:
+            self._guard.release()
+
+    def prepare_to_close(self) -> None:
+        """Stop watching the write-ahead log. Call this before closing the store's connection."""
+        self._wal_files = ()
+        self.release_guard()
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
@@ -143,8 +190,9 @@ class StoreFile:
 
     def _release_if_idle(self) -> None:
         if self._closed and self._users == 0:
-            if self._descriptor is not None:
-                os.close(self._descriptor)
+            for descriptor in (self._descriptor, self._shared_memory):
+                if descriptor is not None:
+                    os.close(descriptor)
             self._lock.close()
 
     def checkpoint(self, position: Position) -> Position:
@@ -167,10 +215,10 @@ class StoreFile:
                     f"the store {self.path} is unusable after an earlier sync failure"
                 )
             try:
-                self.check_path()
+                self.check_in_place()
                 copied = _copy_log(self.path)
                 # Check again, in case the checkpoint copied the log of a different store.
-                self.check_path()
+                self.check_in_place()
                 if copied and position.index > self._durable.index:
                     assert self._descriptor is not None, (
                         "watch() must be called before checkpoint()"
@@ -182,15 +230,10 @@ class StoreFile:
                 raise storage_error(f"the store {self.path} cannot be synced", error) from error
             return self._durable
 
-    def check_path(self) -> None:
-        """Fail permanently with StorageError if the path no longer refers to the open file."""
-        assert self._descriptor is not None, "watch() must be called first"
-        own = os.fstat(self._descriptor)
-        try:
-            found = os.stat(self.path)
-        except (FileNotFoundError, NotADirectoryError):
-            found = None
-        if found is None or (found.st_ino, found.st_dev) != (own.st_ino, own.st_dev):
+    def check_in_place(self) -> None:
+        """Fail permanently with StorageError if one of the open files is no longer at its path."""
+        assert self._store is not None, "watch() must be called first"
+        if not self._store.is_in_place():
             self._failed = True
             raise StorageError(
                 f"the store {self.path} was removed, moved or replaced while it was open, so its "
@@ -198,6 +241,31 @@ class StoreFile:
                 "directory from a backup, then reopen the store. If the cluster has other "
                 "servers, you can instead start this server with an empty directory"
             )
+        if not self._lock.file.is_in_place():
+            self._fail_for(self._lock.file, "another process could write to the store too")
+        for file in self._wal_files:
+            # Another thread may have closed the store since the loop began, which deletes the file.
+            if not file.is_in_place() and self._wal_files:
+                self._fail_for(file, "further changes could be lost")
+
+    def _fail_for(self, file: _OpenFile, risk: str) -> NoReturn:
+        self._failed = True
+        raise StorageError(
+            f"{file.path} was removed, moved or replaced while the store was open, so {risk}; "
+            "close and reopen the store, or restart its server, and leave the files next to the "
+            "store alone"
+        )
+
+    def remove_foreign_wal(self) -> None:
+        """Delete files that have replaced the write-ahead log, before they corrupt the store.
+
+        The real log must have been checkpointed. Raises OSError.
+        """
+        if self._store is None or not self._store.is_in_place():
+            return
+        for file in self._wal_files:
+            if not file.is_in_place():
+                Path(file.path).unlink(missing_ok=True)
 
 
 def _copy_log(path: str) -> bool:
