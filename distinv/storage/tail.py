@@ -1,31 +1,21 @@
 """Read the last entries of a journal without its lock, while its server may be writing.
 
-Unlike `scan`, this verifies only the hash chain of the entries that it returns.
+Unlike `scan`, this needs only the entries that it returns, and verifies only their hash chain.
+Damage elsewhere is ignored once a later record shows where the log ended after it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
-from attrs import frozen
+from attrs import define, field, frozen
 
-from distinv._util.durable import sync_descriptor
 from distinv.entry import Entry, Position, follows
-from distinv.storage.api import EntryRecord, IdentityRecord, TruncateRecord
+from distinv.errors import CorruptLog, StorageError
+from distinv.storage.api import BaseRecord, EntryRecord, IdentityRecord, TruncateRecord
 from distinv.storage.files import Files
-from distinv.storage.format import (
-    DamagedError,
-    OpeningRecord,
-    StoredRecord,
-    UnknownVersionError,
-    check_file_head,
-    decode_records,
-    next_written,
-    read_sector_head,
-    read_write,
-)
+from distinv.storage.format import SECTOR_BYTES, OpeningRecord, StoredRecord, UnknownVersionError
+from distinv.storage.fragments import Fragment, read_fragments
 from distinv.storage.segments import segment_numbers, segment_path
 
 
@@ -36,54 +26,131 @@ class Tail:
     node: int | None
     """Id of the server that owns the journal."""
     error: Exception | None
-    """The error that occurred while reading, if any. Some entries may then be missing.
+    """The reason why further entries are or may be missing, if there is one.
 
     The error need not mean corruption, because the server may be in the middle of a write.
     """
+    cluster_name: str | None = None
+    end: int = 0
+    """Index at which the log ends, according to the readable records."""
+    differs: bool = False
+    """Whether the journal has another entry at the position after which it was read."""
 
 
 def read_tail(directory: Path, after: Position) -> Tail:
     """Return the readable entries that follow `after` in the journal in `directory`."""
-    records: list[StoredRecord] = []
-    error: Exception | None = None
+    fragments: list[Fragment] = []
+    failure: Exception | None = None
     try:
         # Read the newest segment first: once a segment is in use, earlier ones no longer change.
         for number in reversed(segment_numbers(Files(), directory)):
-            earlier: list[StoredRecord] = []
-            try:
-                earlier.extend(_records(segment_path(directory, number), number))
-            except (DamagedError, UnknownVersionError) as damage:
-                error = damage
-            records[:0] = earlier
-            first = earlier[0] if earlier else None
-            if isinstance(first, OpeningRecord) and first.before.index <= after.index:
+            path = segment_path(directory, number)
+            earlier = read_fragments(path, number)
+            fragments[:0] = earlier
+            if _reaches_back_to(after, earlier):
                 break
-    except OSError as os_error:
-        error = os_error
-    node, entries = None, list[Entry]()
-    for record in records:
+    except OSError as error:
+        failure = error
+    except UnknownVersionError as error:
+        failure = StorageError(f"{path} has the unknown format {error.version}; upgrade distinv")
+    log = _Log(after)
+    for fragment in fragments:
+        log.add(fragment)
+    problem = failure or log.doubt
+    if problem is None and log.end > log.last.index:
+        problem = CorruptLog(f"{directory} lacks entry {log.last.index + 1}")
+    return Tail(tuple(log.entries), log.node, problem, log.cluster_name, log.end, log.differs)
+
+
+def _reaches_back_to(after: Position, segment: list[Fragment]) -> bool:
+    """Return whether earlier segments hold no entry that follows `after`."""
+    if not segment or not segment[0].records:
+        return False
+    first = segment[0].records[0]
+    return isinstance(first, OpeningRecord) and first.before.index <= after.index
+
+
+@define
+class _Log:
+    """The part of the log that follows `after`, as the fragments so far have left it."""
+
+    after: Position
+    entries: list[Entry] = field(factory=list)
+    node: int | None = None
+    cluster_name: str | None = None
+    end: int = 0
+    differs: bool = False
+    doubt: CorruptLog | None = None
+    """Damage that may have changed the log after the last of `entries`."""
+    _last_write: int | None = None
+    _doubt_at_last_write: CorruptLog | None = None
+
+    @property
+    def last(self) -> Position:
+        return self.entries[-1].position if self.entries else self.after
+
+    def add(self, fragment: Fragment) -> None:
+        if fragment.previous is not None and self._last_write is not None:
+            if fragment.previous != self._last_write:
+                self._suspect(fragment, "an earlier write is incomplete or missing")
+            elif fragment.number is not None:
+                self.doubt = self._doubt_at_last_write  # Any damage in between hit a torn write.
+        for record in fragment.records:
+            self._apply(record)
+        if fragment.is_damaged:
+            self._suspect(fragment, "a write is damaged or unreadable")
+        if fragment.number is not None:
+            self._last_write = fragment.number
+            self._doubt_at_last_write = self.doubt
+
+    def _suspect(self, fragment: Fragment, what: str) -> None:
+        if self.doubt is None:
+            offset = fragment.sector * SECTOR_BYTES
+            self.doubt = CorruptLog(f"{fragment.path}, byte {offset}: {what}")
+
+    def _apply(self, record: StoredRecord) -> None:
         if isinstance(record, OpeningRecord | IdentityRecord):
-            node = record.node
+            self.node = record.node
+            self.cluster_name = record.cluster_name
+        if isinstance(record, OpeningRecord):
+            self._end_at(record.before)
+        elif isinstance(record, EntryRecord):
+            self._append(record.entry)
         elif isinstance(record, TruncateRecord):
-            del entries[max(0, record.index - after.index) :]
-        elif isinstance(record, EntryRecord) and follows(
-            entries[-1].position if entries else after, (record.entry,)
-        ):
-            entries.append(record.entry)
-    return Tail(tuple(entries), node, error)
+            self._truncate(record.index)
+        elif isinstance(record, BaseRecord) and self._is_snapshot(record.position):
+            doubt = self.doubt
+            self._end_at(record.position)
+            self.doubt = doubt  # After damage, a compaction can look like a snapshot.
 
+    def _append(self, entry: Entry) -> None:
+        self._truncate(entry.index - 1)  # The record of a truncation may be lost.
+        if follows(self.last, (entry,)):
+            self.entries.append(entry)
+        self._end_at(entry.position)
 
-def _records(path: Path, number: int) -> Iterator[StoredRecord]:
-    """Yield the records of a segment's complete writes."""
-    with path.open("rb") as file:
-        data = file.read()
-        with suppress(OSError):  # The sync may fail on a read-only file system.
-            sync_descriptor(file.fileno())  # The server may not have synced its last write.
-    check_file_head(data, number)
-    sector = next_written(data, 1)
-    while sector is not None:
-        head = read_sector_head(data, sector)
-        write = read_write(data, sector, head) if head and head.part == 0 else None
-        if write is not None:
-            yield from (stored.record for stored in decode_records(write.body))
-        sector = next_written(data, sector + (1 if write is None else write.sectors))
+    def _truncate(self, index: int) -> None:
+        self.end = index
+        del self.entries[max(0, index - self.after.index) :]
+        if index < self.after.index:
+            self.differs = False
+
+    def _end_at(self, position: Position) -> None:
+        """Note that the log ended at `position` when the current record was written."""
+        self._truncate(position.index)
+        if position.index == self.after.index:
+            self.differs = position != self.after
+        if position.index <= self.after.index or position == self.last:
+            self.doubt = None
+        elif position.index == self.last.index:
+            self.entries.clear()  # They belong to a history that has been replaced.
+
+    def _is_snapshot(self, base: Position) -> bool:
+        """Return whether a new base replaces the whole log, instead of compacting it."""
+        if base.index > self.end:
+            return True
+        if base.index == self.after.index:
+            return self.differs and base == self.after
+        if self.after.index < base.index <= self.last.index:
+            return self.entries[base.index - self.after.index - 1].position != base
+        return False
