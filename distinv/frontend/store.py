@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 from threading import Condition, RLock
 from types import TracebackType
 from typing import Any, Self, TypeVar
@@ -22,12 +23,13 @@ from distinv.errors import InvalidRequest, StorageError
 from distinv.frontend.blocking_methods import BlockingInventory
 from distinv.frontend.store_clock import StoreClock, system_clock_us
 from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.file import sharing_advice
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.inventory.protocol.rules import LIMITS, check_text
-from distinv.model import Receipt
+from distinv.model import Digest, Receipt
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
@@ -51,7 +53,8 @@ class InventoryStore(BlockingInventory):
 
     The store has the same commands, queries, results and errors as the blocking client, but ignores
     `timeout`. A command is on disk when its method returns. Use the store as a context manager, or
-    call `close`.
+    call `close`. While it is open, its latest changes are in a second file, so copy it only with
+    `backup`.
 
     The store is thread-safe, and runs one call at a time. Only the process that opened the file can
     use it, which excludes forked children. After a `StorageError`, open the file again.
@@ -80,7 +83,7 @@ class InventoryStore(BlockingInventory):
         limits: Limits | None = None,
     ) -> None:
         self._backend = StoreBackend(os.fspath(path), name, clock, limits)
-        self.machine = self._backend.machine
+        self.machine: StateMachine = self._backend.machine
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.machine.path!r} seq={self.seq}>"
@@ -100,6 +103,24 @@ class InventoryStore(BlockingInventory):
         """Close the file, so that it can be opened again."""
         self._backend.close()
 
+    def backup(self, path: str | os.PathLike[str]) -> Digest:
+        """Write a verified backup with every command that has returned so far.
+
+        The backup is one file with a checksum, and is on disk when this method returns. Other
+        threads can keep using the store. To restore the backup, open a copy of it as a store.
+
+        Args:
+            path: The file to create. An existing file is never overwritten.
+
+        Returns:
+            The seq and the inventory digest of the backup.
+
+        Raises:
+            ConfigError: `path` exists, or its directory does not.
+            StorageError: The store is damaged or closed, or the file cannot be written.
+        """
+        return self._backend.backup(Path(path))
+
     @property
     def seq(self) -> int:
         """Seq of the most recent command."""
@@ -114,6 +135,17 @@ class InventoryStore(BlockingInventory):
         return self._backend.state_digest()
 
 
+class _LocalMachine(StateMachine):
+    """A state machine that commits every command, so that a copy of its store is complete."""
+
+    def check_in_place(self) -> None:
+        with self._connection.guard():
+            self._connection.check_in_place()
+
+    def copy_to(self, path: Path) -> None:
+        self._connection.copy_to(path)
+
+
 class StoreBackend(Backend):
     """Backend that applies commands to a local state machine. Its methods never suspend."""
 
@@ -121,7 +153,7 @@ class StoreBackend(Backend):
         self, path: str, name: str, clock: Callable[[], int], limits: Limits | None
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
-        self.machine = StateMachine(path, limits, durable=True)
+        self.machine = _LocalMachine(path, limits, durable=True)
         given, stored = given_limits(limits or LIMITS), self.machine.cluster_settings.limits
         self._cluster_settings = ClusterSettings(NEWEST_PROTOCOL, changed(stored, given))
         # In a cluster's backup, the limits that were set by command yield only to another command.
@@ -201,6 +233,17 @@ class StoreBackend(Backend):
     def state_digest(self) -> str:
         with self._checked_lock():
             return self.machine.state_digest()
+
+    def backup(self, path: Path) -> Digest:
+        return write_backup(Path(self.machine.path), self._copy_to, path)
+
+    def _copy_to(self, path: Path) -> None:
+        with self._checked_lock():
+            self.machine.check_in_place()
+            if self.machine.path == MEMORY:
+                self.machine.copy_to(path)
+                return
+        self.machine.copy_to(path)  # A large file takes long, and sales must not wait for it.
 
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         prepared = query_builders.resolve(key)

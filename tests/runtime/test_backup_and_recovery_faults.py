@@ -145,7 +145,7 @@ def test_backup_retries_if_the_store_is_replaced(
             shutil.copy(store, tmp_path / "new")
             (tmp_path / "new").replace(store)
 
-    monkeypatch.setattr("distinv.runtime.maintenance.copies.copy_store", meanwhile)
+    monkeypatch.setattr("distinv.inventory.database.copying.copy_store", meanwhile)
     assert back_up(node, tmp_path / "backup").seq == 2
     assert len(copied) == 2
     assert copied[0] != copied[1]
@@ -205,15 +205,16 @@ def test_full_disk_error_does_not_advise_restarting_a_server(
     assert sorted(tmp_path.iterdir()) == before
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 def test_full_disk_error_names_the_copy_destination(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The error must not blame the source file."""
 
-    def full(source: Path, target: Path) -> None:
-        raise OSError(errno.ENOSPC, "No space left on device", str(source), None, str(target))
+    def open_on_a_full_disk(path: Path, mode: str = "r", **options: Any) -> Any:
+        return open("/dev/full" if mode == "wb" else path, mode, **options)
 
-    monkeypatch.setattr(shutil, "copyfile", full)
+    monkeypatch.setattr(Path, "open", open_on_a_full_disk)
     with pytest.raises(StorageError, match=r"scratch-\w+/copy/.*: the disk is full \(No space"):
         recover(node)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
@@ -330,7 +331,8 @@ def empty(node: Path) -> None:
 def spoil(node: Path) -> None:
     path = node / "journal" / "0000000001.segment"
     data = bytearray(path.read_bytes())
-    data[600:604] = b"XXXX"
+    end = -(-len(data.rstrip(b"\0")) // 512) * 512
+    data[end : end + 512] = b"X" * 512  # This may have been a write that the store lacks.
     path.write_bytes(data)
 
 

@@ -41,17 +41,24 @@ _LOG_WARNING = (
 def add_to(commands: Commands) -> None:
     backup = commands.add_parser(
         "backup",
-        help="back up a cluster or a server's store to a file",
+        help="back up a cluster, a server or an InventoryStore to a file",
         description="Write a backup of the whole cluster to FILE. With --cluster, download it "
         "from any machine; this needs the cluster key or the right `operate`, and the file "
         "contains every acknowledged command. With --data, copy the store of a running or stopped "
-        "server on this machine; the file contains every command that this server has applied.",
+        "server on this machine; the file contains every command that this server has applied. "
+        "With --store, copy an InventoryStore, even while a program has it open.",
     )
     backup.add_argument(
         "--data",
         metavar="DIR",
         type=utf8_path,
         help="a server's data directory, instead of --cluster",
+    )
+    backup.add_argument(
+        "--store",
+        metavar="FILE",
+        type=utf8_path,
+        help="the database file of an InventoryStore, instead of --cluster",
     )
     add_client(backup, required=False)
     backup.set_defaults(run=_back_up)
@@ -129,12 +136,16 @@ def _add(
 
 
 def _back_up(options: argparse.Namespace) -> int:
-    from distinv.runtime.maintenance.backup import back_up
+    from distinv.runtime.maintenance.backup import back_up, back_up_store
     from distinv.runtime.maintenance.download import download_backup
 
-    if not reads_file(options, options.data, "--data DIR"):
+    if options.data is not None and options.store is not None:
+        raise ConfigError("--data and --store cannot be combined; omit one of them")
+    if not reads_file(options, options.data or options.store, "--data DIR (or --store FILE)"):
         download = partial(download_backup, path=options.file)
         return _run(options, lambda: with_client(options, download), "backed up")
+    if options.store is not None:
+        return _run(options, lambda: back_up_store(options.store, options.file), "backed up")
     return _run(options, lambda: back_up(options.data, options.file), "backed up")
 
 
@@ -200,8 +211,9 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
         "digest": found.digest,
         "path": str(found.path),
     }
+    source = f"cluster {found.cluster_name!r}" if found.cluster_name else "the store"
     lines = [
-        f"{done} cluster {found.cluster_name!r} up to seq {found.seq} "
+        f"{done} {source} up to seq {found.seq} "
         f"({format_time(found_at)}), digest {found.digest}: {found.path}"
     ]
     if found.warning:

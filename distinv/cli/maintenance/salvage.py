@@ -21,7 +21,9 @@ def add_to(commands: Commands) -> None:
         "salvage",
         help="rebuild a damaged store, and report what was lost",
         description="Write all that can be proved of a damaged store to a new file, and report "
-        "what was lost. SOURCE is not changed. A server with peers repairs itself instead.",
+        "what was lost. SOURCE is not changed. A server with peers repairs itself instead. "
+        "If a command in the journal crashes the server on every start, the new file has the state "
+        "just before that command.",
     )
     source = "a stopped server's data directory, a backup, or the file of an InventoryStore"
     parser.add_argument("source", metavar="SOURCE", type=utf8_path, help=source)
@@ -66,5 +68,9 @@ def _losses(found: Salvaged) -> Iterator[str]:
         yield f"lost: some rows of {table}"
     for sku, location, units in found.recount:
         yield f"recount: {sku!r} at {location!r} is off sale (last known: {units} on hand)"
+    for command in found.omitted:
+        sent = format_time(datetime_of(command.time_us))
+        key = f", key {command.key!r}" if command.key else ""
+        yield f"omitted: entry {command.entry} ({sent}){key}: {command.content}"
     if found.warning:
         yield f"warning: {found.warning}"

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import sqlite3
 import weakref
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from distinv.entry import Position
 from distinv.errors import DistinvError, StorageError
 from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.copying import copy_in_use
 from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
 from distinv.inventory.database.file import StoreFile
 from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database
@@ -129,6 +131,24 @@ class StoreConnection:
                 return write_snapshot(file.path, path)
 
         return write
+
+    def copy_to(self, path: Path) -> None:
+        """Copy the committed state to a new file. Raises StorageError or OSError.
+
+        A file is read through a second connection, so other threads can keep using the store. A
+        store in memory must not be used meanwhile.
+        """
+        self.check_usable()
+        if self.file is None:
+            try:
+                with closing(sqlite3.connect(path)) as copy:
+                    self.database.backup(copy)
+            except sqlite3.Error as error:
+                raise StorageError(f"the copy {path} cannot be written: {error}") from error
+            return
+        with self.file.in_use():
+            copy_in_use(Path(self.file.path), path)
+            self.file.check_in_place()  # The second connection found the files by their names.
 
     # --- failures -----------------------------------------------------------------------------
 

@@ -132,7 +132,7 @@ class StoreFile:
         """Note which files SQLite has opened, and guard them. Raises StorageError.
 
         All later syncs use one descriptor, which stays open until the store is closed. A
-        short-lived one could miss earlier write errors, and closing it would release SQLite's locks.
+        short-lived one could miss write errors, and closing it would release SQLite's locks.
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)

@@ -13,6 +13,7 @@ from io import BufferedIOBase
 from pathlib import Path
 
 from distinv._util.progress import report
+from distinv._util.reading import naming
 from distinv.errors import StoreDamaged
 
 _HEADER_BYTES = 100
@@ -42,7 +43,7 @@ def verify_checksum(path: Path) -> bool:
         return False
     if not os.access(real, os.R_OK, effective_ids=os.access in os.supports_effective_ids):
         return False  # Opening the store fails too, with better advice.
-    with real.open("rb") as file:
+    with naming(path), real.open("rb") as file:
         header = file.read(_HEADER_BYTES)
         if _MARKER not in (header[_COUNTER], header[_COUNTER_COPY]):
             return False

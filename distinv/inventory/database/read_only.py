@@ -8,7 +8,6 @@ needs no write access to the store's directory.
 from __future__ import annotations
 
 import os
-import shutil
 import sqlite3
 import sys
 from collections.abc import Callable, Iterator
@@ -16,7 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
-from distinv._util.progress import report
+from distinv._util.reading import copy_file
 from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
 from distinv.inventory.database.contents import Database
@@ -62,9 +61,14 @@ def read_store(store: Path, read: Callable[[Database], T]) -> T:
     )
 
 
+def side_file(store: Path, suffix: str) -> Path:
+    """Return the path of a store's `-wal` or `-shm` file. SQLite follows symbolic links."""
+    return Path(os.path.realpath(store) + suffix)
+
+
 def _file_identity(store: Path) -> _Identity:
     """Return a fingerprint of the store's file, used to detect changes during a read."""
-    has_log, found = Path(f"{store}-wal").exists(), store.stat()
+    has_log, found = side_file(store, "-wal").exists(), store.stat()
     if has_log:
         return True, found.st_ino, 0, 0
     return False, found.st_ino, found.st_size, found.st_mtime_ns
@@ -88,9 +92,8 @@ def _opened(store: Path, has_log: bool) -> Iterator[Database]:
                 database = _open(store)
         if database is None:
             folder = stack.enter_context(scratch_dir())
-            report("copying the store")
             for suffix in ("", "-wal"):
-                shutil.copyfile(f"{store}{suffix}", folder / f"store{suffix}")
+                copy_file(side_file(store, suffix), folder / f"store{suffix}")
             database = _open(store if _is_in_use(store) else folder / "store")
         stack.callback(database.close)
         yield database
@@ -98,7 +101,7 @@ def _opened(store: Path, has_log: bool) -> Iterator[Database]:
 
 def _is_in_use(store: Path) -> bool:
     """Return whether the -shm file exists, as it does while a server runs or after a crash."""
-    return Path(f"{store}-shm").exists()
+    return side_file(store, "-shm").exists()
 
 
 def _open(store: Path, *, immutable: bool = False) -> Database:

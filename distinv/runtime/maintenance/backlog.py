@@ -18,6 +18,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import StoreState, read_state
 from distinv.runtime.applied import Mark, has_writer, read_mark
+from distinv.runtime.maintenance.replay_failure import reporting_crashes
 from distinv.runtime.maintenance.stores import read_with
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.tail import Tail, read_tail
@@ -32,6 +33,10 @@ class Backlog:
     entries: tuple[Entry, ...] = ()
     warning: str = ""
     """Warning for the user if acknowledged commands may be missing, otherwise ""."""
+    undecided: tuple[Entry, ...] = ()
+    """The entries after `entries`, which a stopped server did not know to be committed."""
+    is_cut_short: bool = False
+    """Whether further entries are or may be unreadable."""
 
     def apply_to(self, copy: Path) -> None:
         """Apply the entries to a copy of the store. Raises StorageError.
@@ -40,7 +45,7 @@ class Backlog:
         """
         if not self.entries:
             return
-        with closing(StateMachine(str(copy))) as machine:
+        with reporting_crashes(), closing(StateMachine(str(copy))) as machine:
             missing = [entry for entry in self.entries if entry.index > machine.position.index]
             if not follows(machine.position, missing):
                 raise StorageError("the store was replaced while it was being copied; try again")
@@ -75,7 +80,12 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
         )
         if running or isinstance(tail.error, PermissionError):
             raise StorageError(f"{data_dir}: {lacking}. Try again as the user that runs the server")
-        return Backlog((), f"{lacking}. Those entries are omitted; use another server if you can")
+        readable = tail.entries[: _count_committed(tail, state, 0)]
+        if state.index + len(readable) >= applied:
+            readable = ()  # They contradict the entry that the server has applied.
+        first = state.index + len(readable) + 1
+        warning = f"{lacking}. Entries from {first} on are omitted; use another server if you can"
+        return Backlog(readable, warning, is_cut_short=True)
     if running:
         return Backlog(tail.entries[:marked])
     committed = _count_committed(tail, state, marked)
@@ -87,9 +97,11 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
             "uncommitted. However, clients may have been told that these commands succeeded. If "
             "possible, use a running server of this release; otherwise see `distinv recover`"
         )
-    elif tail.error:
-        warning = f"the journal cannot be read{reason}, so the latest commands may be missing"
-    return Backlog(tail.entries[:committed], warning)
+    if tail.error:
+        unread = f"the journal cannot be read{reason}, so the latest commands may be missing"
+        warning = f"{unread}; {warning}" if warning else unread
+    undecided = tail.entries[committed:]
+    return Backlog(tail.entries[:committed], warning, undecided, tail.error is not None)
 
 
 def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | None:

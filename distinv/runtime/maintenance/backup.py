@@ -1,13 +1,15 @@
-"""Back up a server's data directory. `download` backs up a cluster over the network."""
+"""Back up a data directory or a store's file. `download` backs up a cluster over the network."""
 
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 from attrs import evolve
 
 from distinv.errors import ConfigError, StorageError
+from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.contents import read_state
 from distinv.runtime.maintenance.backlog import read_backlog
 from distinv.runtime.maintenance.copies import (
@@ -25,6 +27,7 @@ from distinv.runtime.maintenance.stores import (
     store_in,
     summarize,
 )
+from distinv.runtime.snapshots import STORE_FILE
 
 
 def back_up(data_dir: Path, path: Path) -> BackupInfo:
@@ -57,3 +60,24 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             info = summarize(copy)
             publish(copy, path)
     return evolve(info, path=path, warning=backlog.warning)
+
+
+def back_up_store(store: Path, path: Path) -> BackupInfo:
+    """Copy the file of an `InventoryStore` to the file `path`. A process may have the store open.
+
+    Raises:
+        ConfigError: `path` exists, or `store` is missing or belongs to a server.
+        StorageError: The store is damaged, or the copy failed.
+    """
+    with reporting_os_errors(store):
+        if store.is_dir():
+            raise ConfigError(f"{store} is a directory; for a server's data, use --data {store}")
+        if not store.exists():
+            raise ConfigError(f"the store {store} does not exist")
+        if store.name == STORE_FILE and store.with_name("journal").is_dir():
+            raise ConfigError(
+                f"{store} belongs to a server, whose latest commands may be only in its journal; "
+                f"use --data {store.parent}"
+            )
+    write_backup(store, partial(copy_in_use, store), path)
+    return summarize(path)

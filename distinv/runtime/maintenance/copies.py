@@ -1,98 +1,18 @@
-"""Copy a store, and publish a new file.
-
-A backup, an archive or a salvaged store is built in `staging`, checked with `stores.check_file`,
-and given its name by `publish`. A crash therefore never leaves a partial file under that name.
-"""
+"""Copy a store that is not in use. `inventory.database.copying` has the steps for any store."""
 
 from __future__ import annotations
 
-import errno
-import os
-import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
-from distinv._util.progress import report
-from distinv._util.scratch import scratch_dir
-from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
-from distinv.inventory.database.file_checksum import write_checksum
-from distinv.inventory.database.snapshot import copy_store
+from distinv._util.reading import copy_file
+from distinv.inventory.database.copying import copy_in_use, publish, staging
+from distinv.inventory.database.read_only import side_file
 
-_COPY_BYTES = 1 << 20
-_TRIES = 3
-"""Maximum number of attempts to copy the store.
-
-An attempt fails if the server installs a snapshot during the copy, which is rare.
-"""
-_NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
-"""Error numbers that mean that hard links are unsupported or forbidden."""
-
-
-@contextmanager
-def staging(path: Path) -> Iterator[Path]:
-    """Yield a temporary name for the new file `path`. Raises ConfigError if it cannot be made."""
-    if os.path.lexists(path):
-        raise ConfigError(f"{path} already exists; choose another file name")
-    parent = path.absolute().parent
-    if not parent.is_dir():
-        raise ConfigError(
-            f"the directory {path.parent} does not exist; create it, or choose another path"
-        )
-    with scratch_dir(parent) as folder:
-        yield folder / "copy"
+__all__ = ["copy_at_rest", "copy_in_use", "publish", "staging"]
 
 
 def copy_at_rest(store: Path, path: Path) -> None:
-    """Copy a store that is not in use, with its write-ahead log. The store may be damaged."""
-    with store.open("rb") as source, path.open("wb") as copy:
-        size = os.fstat(source.fileno()).st_size
-        while chunk := source.read(_COPY_BYTES):
-            copy.write(chunk)
-            report("copying the store", source.tell(), size)
-    if os.path.exists(f"{store}-wal"):
-        shutil.copyfile(f"{store}-wal", f"{path}-wal")
-
-
-def copy_in_use(store: Path, path: Path) -> None:
-    """Copy a store that may be in use. Retry if its server installs a snapshot meanwhile.
-
-    Without the retry, the copy could be incomplete or lack the data in the write-ahead log.
-    """
-    for _ in range(_TRIES):
-        before = store.stat().st_ino
-        try:
-            copy_store(store, path)
-        except StorageError:
-            if _is_unchanged(store, before):
-                raise
-        else:
-            if _is_unchanged(store, before):
-                return
-    raise StorageError(
-        f"cannot copy {store}: the server installed a new snapshot during every attempt; try "
-        "again in a moment"
-    )
-
-
-def _is_unchanged(store: Path, inode: int) -> bool:
-    return store.stat().st_ino == inode and not is_half_replaced(store)
-
-
-def publish(made: Path, path: Path) -> None:
-    """Seal and sync a checked copy, and give it its final name without overwriting a file."""
-    write_checksum(made)
-    report("writing to disk")
-    sync_file(made)
-    try:
-        os.link(made, path)
-    except FileExistsError:
-        raise ConfigError(f"{path} already exists; choose another file name") from None
-    except OSError as error:
-        if error.errno not in _NO_LINKS:
-            raise
-        if os.path.lexists(path):
-            raise ConfigError(f"{path} already exists; choose another file name") from None
-        made.rename(path)
-    sync_directory(path.absolute().parent)
+    """Copy a store that is not in use, with its write-ahead log. Raises OSError."""
+    copy_file(store, path)
+    if (wal := side_file(store, "-wal")).exists():
+        copy_file(wal, side_file(path, "-wal"))

@@ -22,6 +22,7 @@ from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.file import sync_directory, sync_file
+from distinv.inventory.database.read_only import side_file
 from distinv.runtime.maintenance.copies import (
     copy_at_rest,
     copy_in_use,
@@ -134,7 +135,7 @@ def copy_for_cluster(
                 "dropped commands would be issued again"
             )
         check_until(read_with(store, read_state), until)
-    copy = copy_in_use if Path(f"{store}-wal").exists() else copy_at_rest
+    copy = copy_in_use if side_file(store, "-wal").exists() else copy_at_rest
     copy(store, target)
     report("writing to disk")
     sync_file(target)

@@ -47,7 +47,8 @@ async def restore_to_log(
     """
     if not path.is_file():
         raise ConfigError(f"the backup {path} does not exist")
-    header = records.Header(name_for(path, cluster_name), random_id(), restored=True)
+    with reporting_os_errors(path):
+        header = records.Header(name_for(path, cluster_name), random_id(), restored=True)
     chosen = Plugins(plugins).log(log, header.cluster_name)
     taken = ConfigError(
         f"{chosen.label} already exists and was not changed; to create a new log, append "

@@ -9,22 +9,26 @@ from __future__ import annotations
 
 import errno
 import shutil
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from enum import Enum, auto
 from pathlib import Path
 
 from attrs import evolve
 
-from distinv._util.progress import report, tracked
+from distinv._util.progress import tracked
+from distinv._util.reading import copy_file
 from distinv._util.scratch import scratch_dir
 from distinv.config import Limits
-from distinv.entry import Ballot, Position
+from distinv.entry import ORIGIN, EntryKind, Position, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
 from distinv.runtime.keyring_file import KEYRING_FILE
+from distinv.runtime.maintenance.copies import copy_at_rest
 from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
 from distinv.runtime.maintenance.ownership import give, inherit_owner, keep_owner
+from distinv.runtime.maintenance.replay_failure import reporting_crashes
 from distinv.runtime.maintenance.stores import (
     BackupInfo,
     check_not_outvoted,
@@ -33,21 +37,13 @@ from distinv.runtime.maintenance.stores import (
     store_in,
     summarize,
 )
-from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileSnapshots
-from distinv.storage.api import StorageContext
-from distinv.storage.files import Files
-from distinv.storage.index import JournalState
-from distinv.storage.journal import journal_storage
+from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.storage.lock import LOCK_FILE, locked, locked_for_reading
-from distinv.storage.scan import scan
-from distinv.storage.segments import segment_numbers, segment_path
+from distinv.storage.tail import Tail, read_tail
 
 _WHOLE = "whole"
 """Name of the rebuilt data directory in the folder, which it enters fully written and synced."""
 _JOURNAL = "journal"
-_NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
-"""Files that recovery needs besides the journal. Archives and outgoing snapshots are not needed."""
 
 
 class _Stage(Enum):
@@ -181,23 +177,46 @@ def inspect(data_dir: Path) -> BackupInfo:
         check_not_outvoted(data_dir / STORE_FILE)
         seen = summarize(store_in(data_dir))
         with locked_for_reading(data_dir):
-            log = _log_of(data_dir)
-            if log.node is None and seen.position.index:
-                raise StorageError(
-                    f"{data_dir} has a store, but its journal is empty. {_advice(data_dir)}"
-                )
-    name = log.cluster_name or seen.cluster_name
-    return evolve(seen, cluster_name=name, position=max(log.last, seen.position, key=_sort_key))
+            tail = _tail_after(data_dir, seen.position)
+    end = tail.entries[-1].position if tail.entries else seen.position
+    return evolve(seen, cluster_name=tail.cluster_name or seen.cluster_name, position=end)
 
 
-def _log_of(data_dir: Path) -> JournalState:
-    """Read the journal without modifying it. Raises StorageError."""
+def _tail_after(data_dir: Path, position: Position) -> Tail:
+    """Read the entries that follow the store's position, without modifying the journal.
+
+    Raises StorageError if any of them may be lost. Damage to earlier entries does not matter.
+    """
     if not (data_dir / _JOURNAL).is_dir():
         raise StorageError(f"{data_dir} has a store but no journal. {_advice(data_dir)}")
-    try:
-        return scan(Files(), data_dir / _JOURNAL).state
-    except CorruptLog as error:
-        raise CorruptLog(f"{error} {_advice(data_dir)}") from error
+    tail = read_tail(data_dir / _JOURNAL, position)
+    if isinstance(tail.error, OSError):
+        raise tail.error
+    # After a crash during the installation of a snapshot, the journal is older than the store.
+    installed = FileSnapshots(data_dir, Limits()).installed()
+    is_installed = installed is not None and installed.position == position
+    if tail.differs and is_installed:
+        return tail
+    if tail.differs:
+        raise StorageError(
+            f"{data_dir}: the store and the journal differ at log entry {position.index}, so they "
+            f"belong to different servers. {_advice(data_dir)}"
+        )
+    if isinstance(tail.error, CorruptLog):
+        raise CorruptLog(
+            f"{tail.error}, so entries after {position.index + len(tail.entries)} may be lost. "
+            f"Recover from another server if you can. {_advice(data_dir)}"
+        )
+    if tail.error is not None:
+        raise tail.error
+    if position.index and tail.node is None and not tail.end:
+        raise StorageError(f"{data_dir} has a store, but its journal is empty. {_advice(data_dir)}")
+    if tail.end < position.index and not is_installed:
+        raise StorageError(
+            f"{data_dir}: the store is at log entry {position.index}, but the journal ends at "
+            f"{tail.end}, so part of the journal is missing. {_advice(data_dir)}"
+        )
+    return tail
 
 
 def _advice(data_dir: Path) -> str:
@@ -208,16 +227,11 @@ def _advice(data_dir: Path) -> str:
     )
 
 
-def _sort_key(position: Position) -> tuple[Ballot, int]:
-    return position.ballot, position.index
-
-
 # --- the new directory --------------------------------------------------------------------------
 
 
 def _prepare(data_dir: Path, folder: Path) -> None:
     """Build the complete new data directory in `folder`, and sync it."""
-    _log_of(data_dir)
     if problem := outvoted_problem(data_dir / STORE_FILE):
         raise StorageError(f"{problem}; recover from another server's directory")
     if folder.exists():
@@ -227,18 +241,14 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         copy, staged = scratch / "copy", scratch / "staged"
         made = staged / _WHOLE
         staged.mkdir(0o700)
-        try:
-            _copy_needed(data_dir, copy)
-            _apply_everything(copy, data_dir)
+        copy.mkdir()
+        with _naming_original(data_dir, copy):
+            _copy_with_journal(data_dir, copy / STORE_FILE)
             create_data_dir(copy / STORE_FILE, made, data_dir.name)
-        except StorageError as error:
-            # Name the original directory, because the user does not know about the copy.
-            message = str(error).replace(str(copy), str(data_dir))
-            raise type(error)(message) from error.__cause__
         shutil.rmtree(copy)
         # Without the keyring, the server would accept a dropped key again.
         if (data_dir / KEYRING_FILE).exists():
-            shutil.copy2(data_dir / KEYRING_FILE, made / KEYRING_FILE)
+            copy_file(data_dir / KEYRING_FILE, made / KEYRING_FILE)
         keep_owner(data_dir, made)
         # The server's user must be able to detect an interrupted recovery.
         give(staged, like=data_dir)
@@ -251,36 +261,37 @@ def copy_everything(data_dir: Path, folder: Path) -> Path:
     """Create a store in `folder` with a stopped server's entire log applied."""
     with reporting_os_errors(data_dir):
         check_not_outvoted(store_in(data_dir))
-        with locked(data_dir):
+        with locked(data_dir), _naming_original(data_dir, folder):
             inherit_owner(data_dir)
-            _log_of(data_dir)
-            _copy_needed(data_dir, folder)
-        _apply_everything(folder, data_dir)
+            _copy_with_journal(data_dir, folder / STORE_FILE)
     return folder / STORE_FILE
 
 
-def _copy_needed(data_dir: Path, copy: Path) -> None:
-    old, new = data_dir / _JOURNAL, copy / _JOURNAL
-    new.mkdir(parents=True)
-    report("copying the data directory")
-    for number in segment_numbers(Files(), old):
-        shutil.copyfile(segment_path(old, number), segment_path(new, number))
-    for name in _NEEDED:
-        if (data_dir / name).exists():
-            shutil.copyfile(data_dir / name, copy / name)
+def _copy_with_journal(data_dir: Path, copy: Path) -> None:
+    """Copy the store of a locked data directory to `copy`, and apply the rest of the journal."""
+    copy_at_rest(data_dir / STORE_FILE, copy)
+    with reporting_crashes(), closing(StateMachine(str(copy))) as machine:
+        entries = _tail_after(data_dir, machine.position).entries
+        if machine.position.index and machine.voters is None:
+            _learn_voters(machine, data_dir)
+        for entry in tracked("applying the journal", entries, lambda: len(entries)):
+            machine.apply(entry)
 
 
-def _apply_everything(copy: Path, data_dir: Path) -> None:
-    """Apply all remaining journal entries to the store in `copy`, a copy of `data_dir`."""
-    with closing(journal_storage(StorageContext(copy))) as storage:
-        recovered = storage.recover()
-        with closing(StateMachine(str(copy / STORE_FILE))) as machine:
-            installed = FileSnapshots(copy, Limits()).installed()
-            try:
-                recovered, _ = reconcile(machine, recovered, installed, data_dir)
-            except StorageError as error:
-                raise StorageError(f"{error} {_advice(data_dir)}") from error
-            base = 0 if recovered.base is None else recovered.base.position.index
-            missing = recovered.entries[machine.position.index - base :]
-            for entry in tracked("applying the journal", missing, lambda: len(missing)):
-                machine.apply(entry)
+def _learn_voters(machine: StateMachine, data_dir: Path) -> None:
+    """Add the voters to a store from before schema 2, whose journal was never compacted."""
+    applied = read_tail(data_dir / _JOURNAL, ORIGIN).entries[: machine.position.index]
+    for entry in reversed(applied):
+        if entry.kind == EntryKind.VOTERS:
+            machine.learn_voters(entry.index, entry.ballot, decode_voters(entry.payload))
+            return
+
+
+@contextmanager
+def _naming_original(data_dir: Path, folder: Path) -> Iterator[None]:
+    """Name the original directory in errors, because the user does not know about the copy."""
+    try:
+        yield
+    except StorageError as error:
+        message = str(error).replace(str(folder), str(data_dir))
+        raise type(error)(message) from error.__cause__

@@ -10,6 +10,8 @@ from pathlib import Path
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
+from distinv._util.reading import copy_readable
+from distinv.entry import Entry
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import schema
@@ -21,17 +23,25 @@ from distinv.inventory.database.contents import (
     write_state,
 )
 from distinv.inventory.database.file import FileLock
+from distinv.inventory.database.read_only import side_file
 from distinv.inventory.database.remains import HISTORY, copy_remains, remaining_state
 from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredReplay
+from distinv.inventory.database.wal_remains import merge_readable_frames
 from distinv.inventory.protocol.outcomes import decode_recorded
 from distinv.inventory.state.horizon import Gap
+from distinv.runtime.applied import read_mark
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
 from distinv.runtime.maintenance.copies import (
-    copy_at_rest,
     publish,
     staging,
 )
 from distinv.runtime.maintenance.rebuild import Rebuild
+from distinv.runtime.maintenance.replay_failure import (
+    OmittedCommand,
+    ReplayFailed,
+    commands_in,
+    find_crash,
+)
 from distinv.runtime.maintenance.rewind import write_totals
 from distinv.runtime.maintenance.stores import (
     check_not_outvoted,
@@ -61,6 +71,8 @@ class Salvaged:
     """Reason why acknowledged commands may be missing."""
     cluster_name: str = ""
     seq: int = 0
+    omitted: tuple[OmittedCommand, ...] = ()
+    """The commands from the first entry on that crashes the state machine."""
 
 
 def salvage(source: Path, target: Path) -> Salvaged:
@@ -88,7 +100,7 @@ def salvage(source: Path, target: Path) -> Salvaged:
             stack.enter_context(closing(FileLock(str(store))))
         made = stack.enter_context(staging(target))
         copy = made.with_name("damaged")
-        copy_at_rest(store, copy)
+        unreadable = _copy_what_is_readable(store, copy, has_journal=source.is_dir())
         try:
             found = _salvage(source, copy, made)
             if problem := read_with(made, first_problem):
@@ -101,15 +113,37 @@ def salvage(source: Path, target: Path) -> Salvaged:
             raise StorageError(f"{target} cannot be written: {error}") from error
         info = summarize(made)
         publish(made, target)
-    return evolve(found, cluster_name=info.cluster_name, seq=info.seq)
+    warning = _joined(unreadable, found.warning)
+    return evolve(found, cluster_name=info.cluster_name, seq=info.seq, warning=warning)
+
+
+def _joined(*warnings: str) -> str:
+    return "; ".join(filter(None, warnings))
+
+
+def _copy_what_is_readable(store: Path, copy: Path, *, has_journal: bool) -> str:
+    """Copy a store with its write-ahead log. Return a warning if commits may be lost, or ""."""
+    copy_readable(store, copy)  # Unreadable sectors become zeros, and are found as damage.
+    wal, wal_copy = side_file(store, "-wal"), side_file(copy, "-wal")
+    if not wal.exists():
+        return ""
+    unreadable = copy_readable(wal, wal_copy)
+    if not unreadable:
+        return ""
+    # A journal holds every entry since the last checkpoint, so the store's file is enough.
+    has_last_commit = has_journal or merge_readable_frames(wal_copy, unreadable, copy)
+    wal_copy.unlink()
+    if has_last_commit:
+        return ""
+    return f"a part of {wal} cannot be read, so the latest commands may be missing"
 
 
 def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
     state = remaining_state(copy)
     if state is not None and state.protocol > NEWEST_PROTOCOL:
         raise StorageError(f"{source} was written by a later release; upgrade distinv")
-    if source.is_dir() and _from_journal(source, state or EMPTY_STATE, made):
-        return Salvaged(("everything, from the journal",))
+    if source.is_dir() and (found := _from_journal(source, state, made)) is not None:
+        return found
     if state is None or not state.index:
         raise StoreDamaged("it is not a store, or has lost the state row that proves the others")
     backlog = read_backlog(source, state) if source.is_dir() else Backlog()
@@ -120,6 +154,7 @@ def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
         database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
         done = Rebuild(database, state, copy_remains(copy, state, database))
         done.run()
+    backlog, omitted = _before_crash(source, backlog, made)
     if backlog.entries and not _apply_exactly(backlog, made, done):
         raise StorageError(
             f"the last {len(backlog.entries)} entries of the journal depend on lost data. To go "
@@ -135,22 +170,60 @@ def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
         tuple(done.gaps),
         tuple(sorted((*key, units) for key, units in done.recount.items())),
         backlog.warning,
+        omitted=omitted,
     )
 
 
-def _from_journal(data_dir: Path, state: StoreState, made: Path) -> bool:
+def _from_journal(data_dir: Path, state: StoreState | None, made: Path) -> Salvaged | None:
     """Build the store from the journal alone, if that is complete and leads to `state`."""
     journal = read_backlog(data_dir, EMPTY_STATE)
-    if journal.warning or len(journal.entries) < max(1, state.index):
-        return False
-    if state.index:
-        Backlog(journal.entries[: state.index]).apply_to(made)
-        # A command that the server rejected because of the damage would succeed now.
-        if read_with(made, read_state).digest_sum != state.digest_sum:
-            made.unlink()
-            return False
-    journal.apply_to(made)
-    return True
+    if state is None and journal.is_cut_short:
+        return None  # Nothing shows how much of the history is missing.
+    stored = 0 if state is None else state.index
+    if len(journal.entries) < max(1, stored):
+        return None
+    if state is not None and stored and not _leads_to(state, journal.entries[:stored], made):
+        made.unlink()
+        return None
+    rest, omitted = _before_crash(data_dir, evolve(journal, entries=journal.entries[stored:]), made)
+    rest.apply_to(made)
+    return Salvaged(("everything, from the journal",), warning=rest.warning, omitted=omitted)
+
+
+def _leads_to(state: StoreState, entries: tuple[Entry, ...], made: Path) -> bool:
+    """Apply the entries to a new store, and return whether the result agrees with `state`."""
+    try:
+        Backlog(entries).apply_to(made)
+    except ReplayFailed:
+        return False  # The damaged store is already past that entry.
+    # A command that the server rejected because of the damage would succeed now.
+    return read_with(made, read_state).digest_sum == state.digest_sum
+
+
+def _before_crash(
+    data_dir: Path, backlog: Backlog, made: Path
+) -> tuple[Backlog, tuple[OmittedCommand, ...]]:
+    """Cut the backlog before an entry that crashes the state machine, and list what is cut off.
+
+    `recover` fails on such a journal, so the undecided entries before the crash are kept here.
+    """
+    entries = (*backlog.entries, *backlog.undecided)
+    crash = find_crash(made, entries)
+    if crash is None:
+        return backlog, ()
+    kept = crash.index - entries[0].index
+    mark = read_mark(data_dir)
+    if mark is not None and mark.index >= crash.index:
+        answers = f"This server once applied them up to entry {mark.index}, and answered clients"
+    else:
+        answers = "Clients got no answer to them, unless a server once applied that entry"
+    warning = (
+        f"log entry {crash.index} cannot be applied ({crash.error}), which is a bug in distinv. "
+        f"The entries {crash.index} to {entries[-1].index} are omitted. {answers}"
+    )
+    if backlog.is_cut_short:
+        warning = _joined(warning, "later entries may be unreadable, and are not listed")
+    return Backlog(entries[:kept], warning), tuple(commands_in(entries[kept:]))
 
 
 def _apply_exactly(backlog: Backlog, made: Path, done: Rebuild) -> bool:

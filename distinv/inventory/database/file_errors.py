@@ -1,0 +1,56 @@
+"""Errors of the file system, worded for somebody who copies or checks a store."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from distinv._util.reading import UNREADABLE
+from distinv.errors import StorageError
+from distinv.storage.failures import DISK_FULL
+
+
+def _os_error(path: Path, error: OSError) -> StorageError:
+    # For a copy, `filename2` is the destination.
+    where = error.filename2 or error.filename or path
+    reason = error.strerror or str(error)
+    if error.errno in DISK_FULL:
+        return _disk_full_error(where, reason)
+    if error.errno in UNREADABLE:
+        return StorageError(
+            f"{where}: the disk failed ({reason}). Check the disk, and run the command again. If a "
+            "store or a backup stays unreadable, `distinv salvage` saves the rest of it"
+        )
+    return StorageError(
+        f"{where}: file system error ({reason}). No data is lost; fix the problem and run the "
+        "command again"
+    )
+
+
+def _disk_full_error(where: object, reason: str) -> StorageError:
+    return StorageError(
+        f"{where}: the disk is full ({reason}). No data is lost; free some space and run the "
+        "command again"
+    )
+
+
+@contextmanager
+def reporting_os_errors(path: Path) -> Iterator[None]:
+    """Convert OS errors into one-line messages that suit a CLI command rather than a server.
+
+    The message names `path` only if the error itself names no file.
+    """
+    try:
+        yield
+    except OSError as error:
+        raise _os_error(path, error) from error
+    except StorageError as error:
+        cause = error.__cause__
+        # BlockingIOError means that the directory is locked.
+        if isinstance(cause, OSError) and not isinstance(cause, BlockingIOError):
+            raise _os_error(path, cause) from error
+        if getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
+            raise _disk_full_error(path, str(cause)) from error
+        raise
