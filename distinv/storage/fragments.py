@@ -61,8 +61,10 @@ def read_fragments(path: Path, number: int) -> list[Fragment]:
     try:
         check_file_head(content, number)
     except DamagedError:
-        # The head holds no records. But the file may have been cut, unless unused space follows.
-        if whole_sectors < 2 or _is_written(data, whole_sectors - 1):
+        # The head holds no records, but the same damage may have removed whole writes.
+        may_be_cut = whole_sectors < 2 or _is_written(data, whole_sectors - 1)
+        is_zeroed = next_written(data, 0) is None
+        if may_be_cut or is_zeroed:
             fragments.append(Fragment(path, whole_sectors, is_damaged=True))
     return fragments
 

@@ -86,6 +86,19 @@ def test_backup_of_a_damaged_store_fails(store: InventoryStore, path: Path, back
     assert not backup.exists()
 
 
+def test_backup_names_the_store_if_the_disk_cannot_read_it(
+    store: InventoryStore, path: Path, backup: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def unreadable(*arguments: object) -> None:
+        error = sqlite3.OperationalError("disk I/O error")
+        error.sqlite_errorcode = 8458  # SQLite returns this code if a read fails with EIO.
+        raise error
+
+    monkeypatch.setattr(snapshot, "read_store", unreadable)
+    with pytest.raises(StorageError, match=f"^{path} cannot be read.*distinv salvage"):
+        store.backup(backup)
+
+
 def test_backup_fails_without_the_write_ahead_log(
     store: InventoryStore, path: Path, backup: Path
 ) -> None:

@@ -107,6 +107,15 @@ def test_salvage_warns_if_the_last_commit_is_unreadable(crashed, break_sector, t
     assert units_in(tmp_path / "new") == 19
 
 
+@pytest.mark.parametrize("frame", range(1, 10))
+def test_salvage_survives_the_loss_of_any_recent_frame(frame, crashed, break_sector, tmp_path):
+    """No later commit writes these pages again, so the merged store has an outdated page."""
+    wal = Path(f"{crashed}-wal")
+    break_sector(wal, wal.stat().st_size - frame * (24 + 4096) + 2048)
+    found = salvage(crashed, tmp_path / "new")
+    assert units_in(tmp_path / "new") == 20 or found.warning or found.recount
+
+
 async def test_salvage_replaces_an_unreadable_wal_with_the_journal(node, break_sector, tmp_path):
     wal = node / "store.sqlite3-wal"
     break_sector(wal, wal.stat().st_size // 2)

@@ -135,6 +135,12 @@ def test_read_tail_reports_a_segment_that_was_cut(journal: Journal) -> None:
     assert read_tail(journal.directory, first.position).error is not None
 
 
+def test_read_tail_reports_a_segment_that_was_zeroed(journal: Journal) -> None:
+    path, _ = sector_of(journal, append(journal, ORIGIN, 1)[0])
+    path.write_bytes(bytes(path.stat().st_size))
+    assert read_tail(journal.directory, ORIGIN).error is not None
+
+
 def test_read_tail_drops_replaced_entries_if_the_truncation_is_lost(journal: Journal) -> None:
     old = append(journal, ORIGIN, 2)
     journal.commit([TruncateRecord(1)])

@@ -26,6 +26,8 @@ _TRIES = 3
 
 An attempt fails if the server installs a snapshot during the copy, which is rare.
 """
+_READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR | 33 << 8)
+"""SQLite's codes for a failed read. The second is SQLITE_IOERR_CORRUPTFS, which 3.34 added."""
 _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
 """Error numbers that mean that hard links are unsupported or forbidden."""
 
@@ -71,8 +73,7 @@ def _blame_source(store: Path, error: StorageError) -> None:
     cause = error.__cause__
     if not isinstance(cause, sqlite3.Error):
         return
-    # SQLite reports most unreadable sectors as corruption.
-    if is_damage(cause) or getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_IOERR_READ:
+    if is_damage(cause) or getattr(cause, "sqlite_errorcode", None) in _READ_ERRORS:
         raise StoreDamaged(
             f"{store} cannot be read: {cause}. It is damaged or is not a distinv store; keep the "
             "file, and run `distinv salvage` or restore a backup"

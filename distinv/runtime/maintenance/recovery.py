@@ -241,7 +241,6 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         copy, staged = scratch / "copy", scratch / "staged"
         made = staged / _WHOLE
         staged.mkdir(0o700)
-        copy.mkdir()
         with _naming_original(data_dir, copy):
             _copy_with_journal(data_dir, copy / STORE_FILE)
             create_data_dir(copy / STORE_FILE, made, data_dir.name)
@@ -269,6 +268,7 @@ def copy_everything(data_dir: Path, folder: Path) -> Path:
 
 def _copy_with_journal(data_dir: Path, copy: Path) -> None:
     """Copy the store of a locked data directory to `copy`, and apply the rest of the journal."""
+    copy.parent.mkdir(exist_ok=True)
     copy_at_rest(data_dir / STORE_FILE, copy)
     with reporting_crashes(), closing(StateMachine(str(copy))) as machine:
         entries = _tail_after(data_dir, machine.position).entries

@@ -10,7 +10,7 @@ from pathlib import Path
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
-from distinv._util.reading import copy_readable
+from distinv._util.reading import copy_file, copy_readable
 from distinv.entry import Entry
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
@@ -99,43 +99,57 @@ def salvage(source: Path, target: Path) -> Salvaged:
         elif os.access(f"{store}.lock", os.W_OK):
             stack.enter_context(closing(FileLock(str(store))))
         made = stack.enter_context(staging(target))
-        copy = made.with_name("damaged")
-        unreadable = _copy_what_is_readable(store, copy, has_journal=source.is_dir())
         try:
-            found = _salvage(source, copy, made)
-            if problem := read_with(made, first_problem):
-                raise StoreDamaged(problem)
-        # Rows without checksums can hold values of any type.
-        except (StoreDamaged, TypeError, ValueError) as error:
-            message = f"{source} cannot be salvaged: {error}. Keep it, and restore a backup"
-            raise StoreDamaged(message) from error
+            found = _salvage_readable(source, store, made)
         except sqlite3.Error as error:
             raise StorageError(f"{target} cannot be written: {error}") from error
         info = summarize(made)
         publish(made, target)
-    warning = _joined(unreadable, found.warning)
-    return evolve(found, cluster_name=info.cluster_name, seq=info.seq, warning=warning)
+    return evolve(found, cluster_name=info.cluster_name, seq=info.seq)
+
+
+def _salvage_readable(source: Path, store: Path, made: Path) -> Salvaged:
+    """Copy what the disk can read of a store and its write-ahead log, and salvage the copy."""
+    copy = made.with_name("damaged")
+    copy_readable(store, copy)  # Unreadable sectors become zeros, and are found as damage.
+    wal, wal_copy = side_file(store, "-wal"), side_file(copy, "-wal")
+    unreadable = copy_readable(wal, wal_copy) if wal.exists() else []
+    if not unreadable:
+        return _salvage_and_check(source, copy, made)
+    if source.is_dir():
+        wal_copy.unlink()  # The journal holds every entry since the last checkpoint.
+        return _salvage_and_check(source, copy, made)
+    merged = made.with_name("merged")
+    copy_file(copy, merged)
+    has_last_commit = merge_readable_frames(wal_copy, unreadable, merged)
+    try:
+        found = _salvage_and_check(source, merged, made)
+    except StoreDamaged:
+        made.unlink(missing_ok=True)
+        found = _salvage_and_check(source, copy, made)  # SQLite stops at the first bad frame.
+        loss = "all later commands are missing"
+    else:
+        if has_last_commit:
+            return found
+        loss = "the latest commands may be missing"
+    warning = f"a part of {wal} cannot be read, so {loss}"
+    return evolve(found, warning=_joined(warning, found.warning))
 
 
 def _joined(*warnings: str) -> str:
     return "; ".join(filter(None, warnings))
 
 
-def _copy_what_is_readable(store: Path, copy: Path, *, has_journal: bool) -> str:
-    """Copy a store with its write-ahead log. Return a warning if commits may be lost, or ""."""
-    copy_readable(store, copy)  # Unreadable sectors become zeros, and are found as damage.
-    wal, wal_copy = side_file(store, "-wal"), side_file(copy, "-wal")
-    if not wal.exists():
-        return ""
-    unreadable = copy_readable(wal, wal_copy)
-    if not unreadable:
-        return ""
-    # A journal holds every entry since the last checkpoint, so the store's file is enough.
-    has_last_commit = has_journal or merge_readable_frames(wal_copy, unreadable, copy)
-    wal_copy.unlink()
-    if has_last_commit:
-        return ""
-    return f"a part of {wal} cannot be read, so the latest commands may be missing"
+def _salvage_and_check(source: Path, copy: Path, made: Path) -> Salvaged:
+    try:
+        found = _salvage(source, copy, made)
+        if problem := read_with(made, first_problem):
+            raise StoreDamaged(problem)
+    # Rows without checksums can hold values of any type.
+    except (StoreDamaged, TypeError, ValueError) as error:
+        message = f"{source} cannot be salvaged: {error}. Keep it, and restore a backup"
+        raise StoreDamaged(message) from error
+    return found
 
 
 def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
