@@ -50,6 +50,8 @@ class ConnectionProblems:
 
         If no other server answers, calls fail with an error that names this address.
         """
+        self._has_other_id = False
+        """Whether the server at `other_history` belongs to a cluster with another id."""
         self.denied_since: int | None = None
         """Time when a server first rejected the client's key or protocol version."""
 
@@ -67,6 +69,16 @@ class ConnectionProblems:
         where = format_address(address)
         self._foreign = f" Another cluster of this name ({cluster_id:016x}) answers at {where}."
 
+    def on_missing_changes(self, address: Address | None) -> None:
+        """Record that a server of this client's cluster has failed the history check."""
+        self.other_history = address
+        self._has_other_id = False
+
+    def on_new_cluster(self, address: Address) -> None:
+        """Record that a cluster with another id seems to have replaced this client's cluster."""
+        self.other_history = address
+        self._has_other_id = True
+
     def clear(self) -> None:
         """Forget the recorded problems, because a server has accepted this client."""
         self._denied = None
@@ -79,13 +91,7 @@ class ConnectionProblems:
         `attempts` is a sentence that says where the client has looked for servers.
         """
         if self.other_history is not None and not (connected and reason):
-            return HistoryMismatch(
-                f"The cluster {self._cluster_name!r} at {format_address(self.other_history)} lacks "
-                "changes that this client has seen. It was restored from a backup, or is a copy "
-                "of another cluster. No reachable server has the missing "
-                f"changes.{self._foreign} If the restore was intended, restart this client, and "
-                "check the orders confirmed since the backup."
-            )
+            return self._mismatch(self.other_history)
         if connected:
             return self._not_served(reason)
         if self._denied is None:
@@ -93,6 +99,25 @@ class ConnectionProblems:
                 f"No server of the cluster {self._cluster_name!r} answers.{attempts}{self._foreign}"
             )
         return self._error_for(self._denied)
+
+    def _mismatch(self, address: Address) -> HistoryMismatch:
+        cluster = f"The cluster {self._cluster_name!r} at {format_address(address)}"
+        if self._has_other_id:
+            # The client cannot continue there even if nothing is missing. A staging copy looks the
+            # same as a planned move, and the original servers may only be unreachable.
+            return HistoryMismatch(
+                f"{cluster} has a different id than the cluster that this client was using, whose "
+                "servers do not answer. It was moved to another log, restored from a backup, "
+                "recovered or created separately. If that was intended, restart this client. A "
+                "move loses nothing if its backup was taken after the last change. Otherwise, "
+                "check the orders confirmed since the backup."
+            )
+        return HistoryMismatch(
+            f"{cluster} lacks changes that this client has seen. It was restored from a backup, or "
+            "is a copy of another cluster. No reachable server has the missing "
+            f"changes.{self._foreign} If the restore was intended, restart this client, and check "
+            "the orders confirmed since the backup."
+        )
 
     def rejection_from(self, address: Address | None) -> DistinvError | None:
         """Return the error for the latest rejection of this client, if it came from `address`."""

@@ -82,7 +82,7 @@ class Finder:
         if self._is_bound():
             # A cluster that ran at the same time as the client's own cannot be a restore of it.
             if self._duplicate_clusters.get(beacon.cluster_id, now) >= self.seen_at:
-                self.problems.other_history = incoming.address
+                self.problems.on_new_cluster(incoming.address)
             return False
         if not self._all_servers_silent(now):
             return False
@@ -146,7 +146,7 @@ class Finder:
 
     def exclude(self, server: Server, now: int) -> None:
         """Ignore a server for a while, because it lacks changes that this client has seen."""
-        self.problems.other_history = server.address
+        self.problems.on_missing_changes(server.address)
         if len(self.forked) >= self._context.limits.servers_max:
             del self.forked[next(iter(self.forked))]
         self.forked[server.node] = now
