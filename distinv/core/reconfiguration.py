@@ -419,6 +419,9 @@ class Reconfiguration:
         current = node.membership.current()
         assert current is not None
         names = {voter.node: voter.name for voter in current.voters}
+        # A restored cluster names its first voter after the data directory. A replacement for this
+        # server takes over its vote only if the log has the real name.
+        names[node.self_id] = node.server_name
         chosen = VoterSet(
             current.cluster_name,
             current.cluster_id,

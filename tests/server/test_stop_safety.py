@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 from attrs import evolve
-from virtual_cluster import MS, CheckedServer, VirtualCluster, shown
+from virtual_cluster import MS, CheckedServer, VirtualCluster, first_entry, shown
 
 from distinv.api import calls
 from distinv.core.quorum import is_quorum
@@ -219,6 +219,19 @@ def test_growing_from_one_voter_to_three() -> None:
     shop.wait_all_ready(ready=[first])
     first.crash()
     shop.sell()
+
+
+def test_first_server_of_a_restored_cluster_can_be_replaced_under_its_own_name() -> None:
+    """`restore` does not know the server's name, so the log has another one at first."""
+    shop = Shop(0)
+    first = CheckedServer(shop, 1, [first_entry(7, {9: 1})], node=1)
+    shop.servers = [first, CheckedServer(shop, 2, expect=3), CheckedServer(shop, 3, expect=3)]
+    for server in shop.servers:
+        server.start()
+    shop.open(3)
+    new = shop.replace(first)
+    shop.wait_all_ready()
+    assert votes(new)
 
 
 def test_leader_is_not_ready_while_two_of_five_voters_are_down() -> None:
