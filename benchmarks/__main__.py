@@ -16,6 +16,7 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
     python -m benchmarks long-link
     python -m benchmarks million --levels 1000000
     python -m benchmarks rolling --callers 64
+    python -m benchmarks replace --cache stores
     python -m benchmarks upgrade --orders 30000
     python -m benchmarks import --lines 500000
     python -m benchmarks watch

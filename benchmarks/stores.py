@@ -24,6 +24,7 @@ from distinv._util.entropy import random_id
 from distinv.api.calls import Call
 from distinv.entry import NO_BALLOT, ClusterId, EntryKind, NodeId, Voter, VoterSet, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.database import schema
 from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import StorageContext
@@ -113,7 +114,20 @@ def store_of(history: History, protocol: int = NEWEST_PROTOCOL, keyless: int = 0
 
     The first `keyless` orders have no key.
     """
-    path = _cached(history, f"{protocol}-{keyless}")
+    return _build(_cached(history, f"{protocol}-{keyless}"), history, protocol, keyless)
+
+
+def lasting_store_of(history: History) -> Path:
+    """Like `store_of`, but reuse the store for a week, unless the schema or protocol changes.
+
+    No key expires within the calendar week in which the store was built.
+    """
+    week = date.today().strftime("%G-W%V")
+    path = history.path(f"distinv-{week}-{NEWEST_PROTOCOL}", [Path(schema.__file__)])
+    return _build(path, history, NEWEST_PROTOCOL, keyless=0)
+
+
+def _build(path: Path, history: History, protocol: int, keyless: int) -> Path:
     if not path.exists():
         with building(path) as partial, closing(Shop(partial / STORE_FILE, protocol)) as shop:
             shop.sell(range(keyless), keys=False)
@@ -145,7 +159,8 @@ def servers_on(store: Path, count: int, directory: Path, **options: Any) -> Serv
 
     This does what `distinv restore` does, but for all voters at once, and without verifying.
     """
-    servers = ServerProcesses(count, directory=directory, log_level="warning", **options)
+    options.setdefault("log_level", "warning")
+    servers = ServerProcesses(count, directory=directory, **options)
     members = tuple(Voter(random_id(), f"server-{number + 1}") for number in range(count))
     voters = VoterSet(servers.cluster, ClusterId(random_id()), members)
     for member in members:

@@ -103,6 +103,13 @@ def test_lagging_server_catches_up_from_snapshot(run: Run) -> None:
 
 
 @pytest.mark.sweep
+def test_all_servers_are_replaced_under_load(run: Run) -> None:
+    found = run("replace", "--orders", "500")["replace"]
+    assert [server["snapshots"] for server in found["servers"]] == [1, 1, 1]
+    assert (found["failed"], found["is_stock_exact"]) == ([], True)
+
+
+@pytest.mark.sweep
 def test_new_server_becomes_voter_under_write_load(run: Run) -> None:
     few = ("--levels", "3000", "--keep", "2", "--seconds", "0.1")
     found = run("million", *few)["million"]
