@@ -42,7 +42,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is not ready to serve clients. See its /readyz endpoint for the reason."
+          summary: "{{ $labels.instance }} is not ready. See its /readyz endpoint for the reason."
       - alert: DistinvLowDisk
         expr: distinv_disk_free_bytes < clamp(distinv_disk_size_bytes / 10, 2^25, 2^30)
         for: 1m

@@ -20,7 +20,7 @@ x-server: &server
   networks:
     default:
       aliases: [servers]
-  healthcheck:
+  healthcheck:  # Add no depends_on between servers, because they become ready only together.
     test: [CMD, python, -c, "import urllib.request as r; r.urlopen('http://127.0.0.1:9747/readyz')"]
     interval: 10s
 
