@@ -33,6 +33,10 @@ def break_sector(monkeypatch):
 
     def break_sector(path, offset):
         broken, start = path.stat(), offset // 512 * 512
+        if path.name.endswith("-wal"):  # SQLite does not call `os.pread`, but must lose it too.
+            with path.open("r+b") as file:
+                file.seek(start)
+                file.write(b"X" * min(512, broken.st_size - start))
 
         def failing(descriptor, size, at):
             if os.path.samestat(os.fstat(descriptor), broken) and at < start + 512:

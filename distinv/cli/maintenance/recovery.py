@@ -58,7 +58,7 @@ def add_to(commands: Commands) -> None:
         "--store",
         metavar="FILE",
         type=utf8_path,
-        help="the database file of an InventoryStore, instead of --cluster",
+        help="the database file of an InventoryStore (default: use --cluster or --data)",
     )
     add_client(backup, required=False)
     backup.set_defaults(run=_back_up)
