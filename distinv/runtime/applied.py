@@ -99,6 +99,12 @@ def read_mark(data_dir: Path) -> Mark | None:
     return None
 
 
+def applied_index(data_dir: Path) -> int:
+    """Return the index of an entry that the server has applied, or 0 if none is known."""
+    mark = read_mark(data_dir)
+    return 0 if mark is None else mark.index
+
+
 def has_writer(data_dir: Path) -> bool:
     """Return whether a server process is keeping the file up to date."""
     if sys.platform == "win32":

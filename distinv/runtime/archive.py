@@ -6,7 +6,7 @@ rolled back. Each archive has a file `successor`, which names the cluster that t
 next. The server never deletes these archives.
 
 A server whose journal was lost also leaves `outdated-<server id>/`, with a file `journal-problem`.
-The cluster had all of its commands, so only the latest such archive is kept, while there is room.
+The cluster was working without it, so only the latest such archive is kept, while there is room.
 
 A crash during archiving leaves a folder named `dissolving-…/` or `outdating-…/`. The server has
 written no new data at that point. The next process that opens the data directory finishes the

@@ -18,10 +18,10 @@ from pathlib import Path
 
 from distinv.config import Limits
 from distinv.entry import EntryKind, VoterSet, decode_voters
-from distinv.errors import CorruptLog, StoreDamaged
+from distinv.errors import CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory, sync_file
-from distinv.runtime.applied import APPLIED_FILE, read_mark
+from distinv.runtime.applied import APPLIED_FILE, applied_index
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.server.context import Settings
 from distinv.server.peers.lost_journal import LostJournal
@@ -46,23 +46,39 @@ def repair_journal(
 
     Raises CorruptLog if only an operator can help, or another StorageError.
     """
+    data_dir = journal.data_dir
     try:
-        with locked(journal.data_dir):
-            store_end = _durable_store_end(journal.data_dir, limits)
-            remains = read_remains(journal.files, journal.directory)
-            mark = read_mark(journal.data_dir)
-            applied = 0 if mark is None else mark.index
-            if remains.end is not None and remains.end.index < applied:
-                remains.note_gap()  # The journal has lost its end without a trace.
+        with locked(data_dir):
+            store_end = _durable_store_end(data_dir, limits)
+            remains = _read_remains(journal)
             outcome = plan_repair(remains, store_end, settings, str(damage))
             if isinstance(outcome, LostJournal):
                 return outcome
             rewrite(journal.files, journal.directory, outcome)
-            if remains.last_after(position_of(outcome.base)).index < applied:
-                (journal.data_dir / APPLIED_FILE).unlink()  # The relay reads those entries again.
+            if remains.last_after(position_of(outcome.base)).index < applied_index(data_dir):
+                (data_dir / APPLIED_FILE).unlink()  # The relay reads those entries again.
     except OSError as error:
-        raise disk_failure(journal.data_dir, error) from error
+        raise disk_failure(data_dir, error) from error
     return None
+
+
+def can_repair_journal(data_dir: Path, limits: Limits) -> bool:
+    """Return whether a journal that was lost can be repaired now, as after a passing read error.
+
+    The caller must hold the directory's lock.
+    """
+    try:
+        store_end = _durable_store_end(data_dir, limits)
+        return _proved_contents(_read_remains(Journal(data_dir)), store_end) is not None
+    except (OSError, StorageError):
+        return False
+
+
+def _read_remains(journal: Journal) -> Remains:
+    remains = read_remains(journal.files, journal.directory)
+    if remains.end is not None and remains.end.index < applied_index(journal.data_dir):
+        remains.note_gap()  # The journal has lost its end without a trace.
+    return remains
 
 
 def plan_repair(

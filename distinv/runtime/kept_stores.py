@@ -1,7 +1,7 @@
 """Stores that a snapshot has replaced, which stay in the data directory for the operator.
 
-`damaged-1/` holds the first store that a repair replaced, and `damaged-2/` the latest. Other
-servers have the same history, so these stores are deleted when their space is needed.
+`damaged-1/` holds the first store that a repair replaced, and `damaged-2/` the latest. They
+are deleted when their space is needed, because nothing readable in them contradicted the cluster.
 
 `contradicted-<n>/` holds a store with commands that the cluster's history lacks. It may be their
 only copy, so the server never deletes it.
@@ -58,19 +58,29 @@ def _move(store: Path, folder: Path) -> None:
 
 
 def make_room(data_dir: Path, needed_bytes: int) -> str:
-    """Delete damaged stores until `needed_bytes` are free. Return the shortfall in words, or ""."""
+    """Free `needed_bytes` by deleting damaged stores. Return the shortfall in words, or "".
+
+    Nothing is deleted unless that frees enough.
+    """
     try:
-        if shutil.disk_usage(data_dir).free >= needed_bytes:
+        free_bytes = shutil.disk_usage(data_dir).free
+        if free_bytes >= needed_bytes:
             return ""
-        expendable = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
-        for folder in expendable + archives_of_lost_journals(data_dir):
-            shutil.rmtree(folder, ignore_errors=True)
-            free_bytes = shutil.disk_usage(data_dir).free
-            if free_bytes >= needed_bytes:
-                return ""
+        folders = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
+        folders += archives_of_lost_journals(data_dir)
+        if free_bytes + sum(map(_size_of, folders)) >= needed_bytes:
+            for folder in folders:
+                shutil.rmtree(folder, ignore_errors=True)
+                free_bytes = shutil.disk_usage(data_dir).free
+                if free_bytes >= needed_bytes:
+                    return ""
     except OSError:
         return ""  # If the disk is faulty, the write that follows reports that.
     return (
         f"({needed_bytes / 1e6:,.0f} MB needed, {free_bytes / 1e6:,.0f} MB free); free some space "
         f"in {data_dir}"
     )
+
+
+def _size_of(folder: Path) -> int:
+    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())

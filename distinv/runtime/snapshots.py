@@ -23,9 +23,10 @@ from distinv.config import Limits
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
+from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import (
     Snapshot,
@@ -89,6 +90,10 @@ class Snapshots(Stores, Protocol):
         """
         ...
 
+    def last_of_lost_store(self) -> Record | None:
+        """Return the last accepted command of a store that is given up, if that can be trusted."""
+        ...
+
     def history_at(self, seq: int) -> HistoryAt:
         """Read the verified snapshot's history at `seq`. Raises StorageError."""
         ...
@@ -148,6 +153,9 @@ def _is_contradicted(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -
     """Return whether the snapshot lacks the store's last accepted command."""
     if head.position.index <= engine.node.commit:
         return False  # `Engine.wants` has found the snapshot's last entry in this server's log.
+    if not engine.node.has_store:
+        own_last = snapshots.last_of_lost_store()
+        return own_last is not None and not snapshots.history_at(own_last.seq).ends_with(own_last)
     machine = cast("StateMachine", engine.machine)
     try:
         own_last = machine.last_record(machine.seq)
@@ -270,6 +278,16 @@ class FileSnapshots:
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
 
+    def last_of_lost_store(self) -> Record | None:
+        def read(database: Database) -> Record | None:
+            return LedgerReader(database).last_record(read_state(database).seq)
+
+        try:
+            self.check_not_outvoted()
+            return read_store(self.data_dir / STORE_FILE, read)
+        except (StorageError, OSError, *SQLITE_ERRORS):
+            return None
+
     def history_at(self, seq: int) -> HistoryAt:
         try:
             with closing(open_reader(str(self._incoming), immutable=True)) as database:
@@ -370,6 +388,9 @@ class MemorySnapshots:
 
     def verify(self, head: SnapshotHead) -> None:
         self._found = self._open_copy(bytes(self._data), head)
+
+    def last_of_lost_store(self) -> Record | None:
+        return None
 
     def history_at(self, seq: int) -> HistoryAt:
         assert self._found is not None, "the snapshot has not been verified"

@@ -64,10 +64,15 @@ class RuntimeContext:
     backend: Backend | None = field(init=False)
     engine: Engine = field(init=False)
 
-    async def renew(self, reason: ResetReason) -> None:
-        """Archive the data, and replace `resources` and `engine` with uninitialized ones."""
-        self.resources = await archive_and_reopen(self.plan, self.resources, reason)
-        self.start_engine(random_id(), joins=reason.successor)
+    async def renew(self, reason: ResetReason | None) -> None:
+        """Replace `resources` and `engine`. With a `reason`, archive the data first."""
+        if reason is None:
+            self.resources.close()
+            self.resources = await open_resources(self.plan)
+            self.start_engine(random_id())
+        else:
+            self.resources = await archive_and_reopen(self.plan, self.resources, reason)
+            self.start_engine(random_id(), joins=reason.successor)
 
     def start_engine(self, boot: int, *, joins: int = 0) -> None:
         plan, resources = self.plan, self.resources

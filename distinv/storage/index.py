@@ -1,6 +1,6 @@
 """The journal's in-memory state: the disk location of each entry, and the log's metadata.
 
-The index uses twelve bytes per entry. It is not thread-safe; the journal locks around it.
+The index uses twenty bytes per entry. It is not thread-safe; the journal locks around it.
 """
 
 from __future__ import annotations
@@ -38,26 +38,33 @@ class Locations:
 
     _locations: array[int] = field(factory=lambda: array("Q"))
     _sizes: array[int] = field(factory=lambda: array("I"))
+    _hashes: array[int] = field(factory=lambda: array("Q"))
+    """The start of each entry's hash. Compaction must work even if the entry cannot be read."""
 
     def __len__(self) -> int:
         return len(self._locations)
 
-    def add(self, segment: int, file_offset: int, size_bytes: int) -> None:
+    def add(self, segment: int, file_offset: int, size_bytes: int, position: Position) -> None:
+        self._hashes.append(_short_hash(position))
         self._locations.append(segment << _SEGMENT_SHIFT | file_offset)
         self._sizes.append(size_bytes)
 
     def cut(self, length: int) -> None:
         del self._locations[length:]
         del self._sizes[length:]
+        del self._hashes[length:]
 
     def drop(self, count: int) -> None:
         """Remove the first `count` locations. Takes time proportional to the number that remain."""
         del self._locations[:count]
         del self._sizes[:count]
+        del self._hashes[:count]
 
     def part(self, start: int, stop: int) -> Locations:
         """Return a copy of the slice `start:stop`."""
-        return Locations(self._locations[start:stop], self._sizes[start:stop])
+        return Locations(
+            self._locations[start:stop], self._sizes[start:stop], self._hashes[start:stop]
+        )
 
     def copy(self) -> Locations:
         return self.part(0, len(self))
@@ -82,12 +89,20 @@ class Locations:
     def size_bytes(self, at: int) -> int:
         return self._sizes[at]
 
+    def has_position(self, at: int, position: Position) -> bool:
+        return self._hashes[at] == _short_hash(position)
+
+
+def _short_hash(position: Position) -> int:
+    return int.from_bytes(position.hash[:8])
+
 
 @define
 class _Plan:
     """A dry run of a commit: the state of the log after some records that are not durable yet."""
 
     position_at: Callable[[int], Position]
+    has_stored: Callable[[Position], bool]
     base: BaseRecord | None
     origin: Position
     last: Position
@@ -133,7 +148,7 @@ class _Plan:
             # The scan started after this base. Unless the base came from a compaction, the scan
             # fails later.
             return
-        if position.index <= self.last.index and self.position(position.index) == position:
+        if self.holds(position):
             del self.added[: max(0, position.index - self.kept)]
             self.kept = max(self.kept, position.index)
         else:
@@ -141,6 +156,13 @@ class _Plan:
             self.kept = position.index
             self.added.clear()
         self.origin = position
+
+    def holds(self, position: Position) -> bool:
+        if position.index > self.last.index:
+            return False
+        if self.origin.index < position.index <= self.kept:
+            return self.has_stored(position)
+        return self.position(position.index) == position
 
     def position(self, index: int) -> Position:
         if index == self.last.index:
@@ -226,12 +248,23 @@ class JournalState:
         Return, for each record, the last position that the log would have after that record.
         `position_at` looks up the position of an existing entry. Raises InconsistentRecordError.
         """
-        plan = _Plan(position_at, self.base, self.origin, self.last, self.node, self.last.index)
+        plan = _Plan(
+            position_at,
+            self._has_stored,
+            self.base,
+            self.origin,
+            self.last,
+            self.node,
+            self.last.index,
+        )
         ends: list[Position] = []
         for record in records:
             plan.take(record)
             ends.append(plan.last)
         return ends
+
+    def _has_stored(self, position: Position) -> bool:
+        return self.locations.has_position(position.index - self.origin.index - 1, position)
 
     def apply(
         self, record: Record, end: Position, segment: int, file_offset: int, size: int
@@ -242,7 +275,7 @@ class JournalState:
         """
         self.last = end
         if isinstance(record, EntryRecord):
-            self.locations.add(segment, file_offset, size)
+            self.locations.add(segment, file_offset, size, end)
         elif isinstance(record, TruncateRecord):
             self.locations.cut(record.index - self.origin.index)
             self._forget_starts()

@@ -25,6 +25,11 @@ _BLOCK_BYTES = 4_096
 _CHECKSUM_BYTES = 4
 _STRAY_BITS = 8
 """A sector with no more set bits was never written: its checksum alone would have about 16."""
+_NEARBY_SECTORS = 16
+"""Writes leave no gaps, so damage this far beyond the last one is in unused space.
+
+The distance covers two blocks, because the same fault may have zeroed the writes in between.
+"""
 _BLANK = bytes(SECTOR_BYTES)
 _UNREADABLE = b"\xff"
 
@@ -64,8 +69,7 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
         if restored is not None:
             has_corrections = has_corrections or restored != found
             last_written = sector
-        elif sector == last_written + 1 and _differing_bits(found, _BLANK) > _STRAY_BITS:
-            # Writes leave no gaps, so damage after a blank sector has hit no complete write.
+        elif sector <= last_written + _NEARBY_SECTORS and not _is_nearly_blank(found):
             lost.append(sector)
             last_written = sector
         sector = next_written(data, sector + 1)
@@ -92,6 +96,10 @@ def _read_block(files: Files, descriptor: int, offset: int) -> bytes:
         return files.read(descriptor, _BLOCK_BYTES, offset)
     except Unreadable:
         return _UNREADABLE * _BLOCK_BYTES
+
+
+def _is_nearly_blank(sector: bytes) -> bool:
+    return _differing_bits(sector, _BLANK) <= _STRAY_BITS
 
 
 def _differing_bits(one: bytes, other: bytes) -> int:

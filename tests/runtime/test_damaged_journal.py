@@ -54,7 +54,7 @@ def damage(directory, where, garbage=b"x" * 16):
     segment = min((directory / "journal").glob("*.segment"))
     data = segment.read_bytes()
     end = len(data.rstrip(b"\0"))
-    places = {"last write": end - len(garbage), "unused space": end + 4 * SECTOR_BYTES}
+    places = {"last write": end - len(garbage), "unused space": end + 20 * SECTOR_BYTES}
     with segment.open("r+b") as file:
         file.seek(places.get(where) or data.index(where.encode()))
         file.write(garbage)
@@ -127,6 +127,27 @@ async def test_server_that_may_have_lost_a_promise_waits_for_a_majority(tmp_path
             assert not victim.status().put_back_us
     (archive,) = directory.glob("outdated-*")
     assert files_in(archive) == before
+
+
+async def test_read_error_at_the_start_of_all_servers_passes_without_a_restart(tmp_path):
+    cluster = cluster_in(tmp_path)
+    ids = await make_history(cluster)
+    intact = {path: path.read_bytes() for path in tmp_path.glob("node-*/journal/*")}
+    for number in range(3):
+        damage(tmp_path / f"node-{number}", "last write")
+    async with cluster.server(0) as a, cluster.server(1) as b, cluster.server(2) as c:
+        assert all(each.status().store_problem for each in (a, b, c))
+        for path, data in intact.items():
+            path.write_bytes(data)
+        await eventually(lambda: all(each.leader for each in (a, b, c)))
+        assert [each.node_id for each in (a, b, c)] == ids
+
+
+async def test_verify_reports_a_journal_without_its_segments(tmp_path):
+    await make_history(cluster_in(tmp_path, 1), 1)
+    for segment in tmp_path.glob("node-0/journal/*"):
+        segment.unlink()
+    assert "which the server has applied" in verify(tmp_path / "node-0").journal_problem
 
 
 async def test_only_the_latest_lost_journal_is_kept(tmp_path):

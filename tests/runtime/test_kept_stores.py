@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import sqlite3
+from contextlib import closing
 from types import SimpleNamespace
 
 import anyio
@@ -21,8 +23,8 @@ def anyio_backend(virtual_time):
     return virtual_time
 
 
-@pytest.mark.parametrize("only_in_journal", [False, True])
-async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, only_in_journal):
+@pytest.mark.parametrize("sale", ["in the store", "in the journal", "in a damaged store"])
+async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, sale):
     cluster, witness_dir = short_log(tmp_path), tmp_path / "node-1"
     servers = map(cluster.server, (1, 2, 3))
     async with running(*servers) as (first, second, _), cluster.client() as client:
@@ -33,7 +35,10 @@ async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, 
     async with running(*map(cluster.server, (1, 2))) as (first, _), cluster.client() as client:
         await client.ship({"MUG": 9}, reference="paid")
         await eventually(lambda: first.status().seq == 11)
-    if only_in_journal:  # The server has crashed before it flushed its store.
+    if sale == "in a damaged store":
+        with closing(sqlite3.connect(witness_dir / STORE_FILE)) as database, database:
+            database.execute("UPDATE locations SET version = 77")
+    if sale == "in the journal":  # The server has crashed before it flushed its store.
         (witness_dir / STORE_FILE).write_bytes(store_before)
     shutil.rmtree(tmp_path / "node-2")
     (tmp_path / "image").rename(tmp_path / "node-2")
@@ -52,8 +57,9 @@ async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, 
             assert "contradicted-1" in witness.status().snapshot_problem
             (witness_dir / "contradicted-1").rename(tmp_path / "kept")
             assert witness.status().snapshot_problem == ""
-    with InventoryStore(tmp_path / "kept" / STORE_FILE) as kept:
-        assert len(kept.ledger(reference="paid")) == 1
+    if sale != "in a damaged store":
+        with InventoryStore(tmp_path / "kept" / STORE_FILE) as kept:
+            assert len(kept.ledger(reference="paid")) == 1
 
 
 async def test_snapshot_that_continues_the_store_just_replaces_it(tmp_path):
@@ -110,11 +116,13 @@ async def test_server_without_room_for_a_snapshot_waits_for_room(
         await anyio.sleep(2)  # A shared log is trimmed.
         with monkeypatch.context() as patch:
             limit_disk(patch, directory, 50_000)
+            (directory / "damaged-1").mkdir(parents=True)
             async with cluster.server(2) as new:
                 await eventually(lambda: "its own disk has no room" in caplog.text)
                 if not shared:
                     await eventually(lambda: "no room" in new.status().snapshot_problem)
                 assert not (directory / "incoming.sqlite3").exists()
+                assert (directory / "damaged-1").exists(), "deleting it would not have helped"
                 patch.undo()
                 await eventually(lambda: new.status().seq == 10)
                 assert new.status().snapshot_problem == ""

@@ -151,7 +151,7 @@ def test_server_keeps_its_id_only_with_its_true_promise_and_log(tmp_path, seed):
 @pytest.fixture
 def five_writes(tmp_path):
     """The entries of a journal in which sector n holds write n, and sector 1 the identity."""
-    storage, _ = reopened(tmp_path)
+    storage, _ = reopened(tmp_path, 64 * SECTOR_BYTES)
     storage.commit([IDENTITY])
     entries = log_of(b"a", b"b", b"c", b"d")
     for entry in entries:
@@ -167,7 +167,7 @@ def five_writes(tmp_path):
         pytest.param(3, 1, False, id="an entry that the store lacks"),
         pytest.param(5, 4, False, id="the last write, which may have held a promise"),
         pytest.param(6, 4, False, id="the sector in which a later write would begin"),
-        pytest.param(7, 1, True, id="unused space"),
+        pytest.param(30, 1, True, id="unused space"),
         pytest.param(1, 4, False, id="the identity"),
     ],
 )
@@ -189,6 +189,11 @@ def test_cost_of_a_destroyed_sector(
     store_end = base_at(five_writes[in_store - 1].position)
     outcome = planned(tmp_path, store_end, BadSector() if unreadable else None)
     assert isinstance(outcome, Recovered if keeps_id else LostJournal)
+
+
+def test_zeros_that_end_within_the_last_write_are_not_unused_space(tmp_path, five_writes):
+    overwrite(segments(tmp_path)[0], 4 * SECTOR_BYTES, bytes(SECTOR_BYTES + 24))
+    assert isinstance(planned(tmp_path, base_at(five_writes[0].position)), LostJournal)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -228,11 +233,11 @@ def test_scrub_finds_nothing_in_an_intact_journal(tmp_path):
 def test_compaction_deletes_the_segment_in_which_the_scrub_found_damage(tmp_path, which):
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY])
-    entries = log_of(*[b"entry"] * 8)
+    entries = log_of(*[b"entry"] * 10)
     for entry in entries:
         storage.commit(records_of([entry]))
     damaged = segments(tmp_path)[:2][which]
-    overwrite(damaged, SECTOR_BYTES, bytes(SECTOR_BYTES))
+    overwrite(damaged, SECTOR_BYTES, bytes(7 * SECTOR_BYTES))
     last_index = scrub_all(storage)[0].last_index
     storage.commit([base_at(entries[last_index - 1].position)])
     assert scrub_all(storage) == []

@@ -19,6 +19,7 @@ from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import NewerSchema, check_copy
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
+from distinv.runtime.applied import applied_index
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
 from distinv.runtime.maintenance.copies import copy_in_use
 from distinv.runtime.maintenance.stores import (
@@ -113,10 +114,19 @@ def _with_journal(found: Verified, data_dir: Path) -> Verified:
         return found
     report("checking the journal")
     try:
-        problem = _journal_problem(directory)
+        applied = applied_index(data_dir)  # Read this first, because the server may be running.
+        problem, last_index = _scan_journal(directory)
+        is_harmless = False
+        if problem:
+            remains = read_remains(_CachedFiles(), directory)
+            is_harmless = remains.is_intact
+            last_index = 0 if remains.end is None else remains.end.index
+        if last_index < applied:
+            is_harmless = False
+            problem = problem or f"{directory} lacks entry {applied}, which the server has applied."
         if not problem:
             return found
-        if not read_remains(_CachedFiles(), directory).is_intact:
+        if not is_harmless:
             return evolve(found, problems=(*found.problems, problem), journal_problem=problem)
         warning = f"unused space in the journal is damaged, which costs nothing: {problem}"
     except StorageError as error:
@@ -124,8 +134,8 @@ def _with_journal(found: Verified, data_dir: Path) -> Verified:
     return evolve(found, warning="; ".join(filter(None, (found.warning, warning))))
 
 
-def _journal_problem(directory: Path) -> str:
-    """Return the first damage in the journal, or "". Raises StorageError.
+def _scan_journal(directory: Path) -> tuple[str, int]:
+    """Return the first damage in the journal, or "" and its last index. Raises StorageError.
 
     A running server may write while a scan reads, which looks like damage. Only real damage stays
     in the same place.
@@ -133,15 +143,14 @@ def _journal_problem(directory: Path) -> str:
     before: StorageError | None = None
     for _ in range(_JOURNAL_SCANS_MAX):
         try:
-            scan(_CachedFiles(), directory)
+            return "", scan(_CachedFiles(), directory).state.last.index
         except StorageError as error:
             if str(error) != str(before):
                 before = error
                 continue
             if isinstance(error, CorruptLog):
-                return str(error)
+                return str(error), 0
             raise
-        return ""
     raise StorageError("it changes faster than it can be read")
 
 

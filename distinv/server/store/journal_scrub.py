@@ -7,6 +7,7 @@ server only has to compact the log past it, as soon as the store has those entri
 from __future__ import annotations
 
 from distinv.config import SECOND
+from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.storage.api import Scrubbed
@@ -31,7 +32,10 @@ class JournalScrub:
         self._due_at = None
         return BackgroundJob(scrub, self._finish, self._fail)
 
-    def _finish(self, scrubbed: Scrubbed, now: int) -> None:
+    def _finish(self, scrubbed: Scrubbed | StorageError, now: int) -> None:
+        if isinstance(scrubbed, StorageError):
+            self._fail()
+            return
         self._due_at = now + scrubbed.size_bytes * SECOND // _BYTES_PER_SECOND
         if scrubbed.problem:
             self.on_damage(scrubbed.problem, scrubbed.last_index)

@@ -217,8 +217,8 @@ class Repair:
             self._accompanied_at = now
         elif not node.has_store and now >= self._accompanied_at + self._silence_us:
             raise StoreDamaged(
-                f"{self.damage}. No other server has a copy. Keep all files in the data directory, "
-                "and run `distinv salvage` or restore a backup"
+                f"{self.damage}. No other server has a copy. Keep all files in the data directory. "
+                "If a restart does not help, run `distinv salvage` or restore a backup"
             )
 
     def _is_older(self, server: ServerInfo) -> bool:
