@@ -307,9 +307,10 @@ class NoServer(Unavailable):
 
 
 class HistoryMismatch(NoServer):
-    """The servers' history lacks changes that this client has already seen.
+    """The servers' history may lack changes that this client has already seen.
 
-    The cluster was restored from a backup, or is a copy. The command was not applied.
+    The cluster was restored from a backup, moved to another log, or is a copy. The command was not
+    applied.
 
     If the restore was intended, open a new client. Then use the ledger to verify any seqs,
     reservation ids and watch tokens that the application has stored.

@@ -44,7 +44,7 @@ INTERFACE_MODULES = (
     "distinv.plugins.observer",
     "distinv.runtime.observers",
 )
-NOT_FOR_PLUGINS = {"LOGGER", "ObserverGroup", "OnlyLinks"}
+NOT_FOR_PLUGINS = {"LOGGER", "ObserverGroup", "OnlyLinks", "Scrubbed"}
 VALUE_BASES = {"msgspec.Struct", "_Value"}
 
 
