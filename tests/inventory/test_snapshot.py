@@ -355,8 +355,8 @@ def test_snapshot_with_a_mismatched_header_is_rejected(
         ("UPDATE state SET body = 'text'", "damaged"),
         ("UPDATE state SET body = 5", "damaged"),
         ("DROP TABLE ledger_references", "tables"),
-        ("CREATE TABLE more (x)", "tables"),
-        ("CREATE TRIGGER t AFTER INSERT ON ledger BEGIN DELETE FROM keys; END", "tables"),
+        ("CREATE TABLE opening (x)", "tables"),
+        ("CREATE TRIGGER t AFTER INSERT ON ledger BEGIN DELETE FROM keys; END", "DROP TRIGGER"),
         ("PRAGMA application_id = 1", "not an inventory store"),
         (
             f"PRAGMA user_version = {SCHEMA_VERSION + 1}",

@@ -2,6 +2,8 @@
 
 The checks trust no cache or counter, and read the whole store. `problems` verifies data
 directories and backups. `quick_problems` omits the replay, and verifies received snapshots.
+
+A value above a limit is no problem, because the limit may have been lowered after it was stored.
 """
 
 from __future__ import annotations
@@ -77,7 +79,7 @@ def quick_problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]
         _checksum_problems(database, state),
         _type_problems(database, state),
         _state_problems(database, state, limits),
-        _level_problems(database, limits),
+        _level_problems(database),
         _location_problems(database),
     )
 
@@ -217,7 +219,7 @@ _INVALID_ROWS = {
     f" OR reorder_point < 0 OR {_is_not_count('signals')}",
     "reversals": _is_not_count("seq", "by_seq"),
 }
-"""For each table, an SQL condition that matches invalid rows."""
+"""For each table, an SQL condition that matches invalid rows. No limit permits a larger scale."""
 _INVALID_ENTRIES = f"{_is_not('blob', 'entries')} OR length(entries) %"
 _INVALID_ROWS_SINCE_5 = {
     "ledger_blocks": f"{_is_not('blob', 'body')} OR {_is_not_count('seq')}",
@@ -233,15 +235,13 @@ _INVALID_ROWS_SINCE_5 = {
 }
 
 
-def _level_problems(database: Database, limits: Limits) -> Iterator[str]:
+def _level_problems(database: Database) -> Iterator[str]:
     rows = database.execute("SELECT sku, location, on_hand, reserved, committed FROM levels")
     for sku, location, on_hand, reserved, committed in rows:
         if min(on_hand, reserved, committed) < 0:
             yield f"the stock of {sku!r} at {location!r} is negative"
         if reserved + committed > on_hand:
             yield f"{sku!r} at {location!r} is oversold"
-        if on_hand > limits.level_max:
-            yield f"the stock of {sku!r} at {location!r} is out of range"
     stray = database.execute(
         "SELECT DISTINCT l.sku, l.location FROM levels l"
         " LEFT JOIN items i ON i.sku = l.sku LEFT JOIN locations p ON p.name = l.location"

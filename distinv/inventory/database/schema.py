@@ -12,6 +12,7 @@ import re
 import sqlite3
 from contextlib import closing
 from functools import cache
+from typing import NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -309,22 +310,70 @@ def check_copy(database: Database, name: str) -> None:
     (found,) = database.execute("PRAGMA integrity_check(1)").fetchone()
     if found != "ok":
         raise StoreDamaged(f"{name} is damaged: {found}")
-    check_schema(database, name, exact=True)
+    check_schema(database, name)
+    _check_additions(database, name)
 
 
-def check_schema(database: Database, name: str, *, exact: bool = False) -> None:
-    """Check the state row and the tables' definitions. With `exact`, there may be no others."""
-    state = read_state(database)
-    expected = _expected_definitions(
-        state.indexed_after is not None, state.summaries is not None, state.has_opening
-    )
-    found = _definitions(database)
-    if not expected <= found or (exact and expected != found):
+def check_schema(database: Database, name: str) -> None:
+    """Check the state row and the definitions of the store's own tables and indexes."""
+    if not _definitions_for(read_state(database)) <= _definitions(database):
         raise StoreDamaged(f"{name} does not have the tables of an inventory store")
 
 
+def _check_additions(database: Database, name: str) -> None:
+    """Raise StoreDamaged if another program has added something that can affect the store's writes.
+
+    Statistics, views, separate tables and plain indexes are harmless.
+    """
+    expected = _definitions_for(read_state(database))
+    newest = _expected_definitions(indexes=True, checksums=True, opening=True)
+    own_names = {each.name for each in expected | newest}
+    for added in sorted(_definitions(database) - expected):
+        if added.name.lower() in own_names:
+            raise StoreDamaged(
+                f"{name} does not have the tables of an inventory store: the name of the "
+                f"{added.kind} {added.name!r} is reserved"
+            )
+        if added.table.lower() in own_names and not _is_plain_index(database, added):
+            raise StoreDamaged(
+                f"{name} has the {added.kind} {added.name!r} on one of the inventory's tables, "
+                f"which can change or block writes; remove it with DROP {added.kind.upper()}"
+            )
+
+
+def _is_plain_index(database: Database, definition: _Definition) -> bool:
+    """Return whether this is an index that accepts every row. Evaluating an expression can fail."""
+    if definition.kind != "index":
+        return False
+    special = 'SELECT 1 FROM pragma_index_list(?) WHERE name = ? AND ("unique" OR partial)'
+    if database.execute(special, (definition.table, definition.name)).fetchone():
+        return False
+    expressions = "SELECT 1 FROM pragma_index_info(?) WHERE name IS NULL"
+    return database.execute(expressions, (definition.name,)).fetchone() is None
+
+
+class _Definition(NamedTuple):
+    """A row of `sqlite_master`."""
+
+    kind: str
+    name: str
+    table: str
+    sql: str
+    """The statement without white space, in which versions of SQLite may differ."""
+
+
+def _definitions_for(state: StoreState) -> frozenset[_Definition]:
+    return _expected_definitions(
+        indexes=state.indexed_after is not None,
+        checksums=state.summaries is not None,
+        opening=state.has_opening,
+    )
+
+
 @cache
-def _expected_definitions(indexes: bool, checksums: bool, opening: bool) -> frozenset[str]:
+def _expected_definitions(
+    *, indexes: bool, checksums: bool, opening: bool
+) -> frozenset[_Definition]:
     # This may run in a worker thread, so it cannot use the event loop's template.
     with closing(_empty()) as own:
         if indexes:
@@ -336,10 +385,12 @@ def _expected_definitions(indexes: bool, checksums: bool, opening: bool) -> froz
         return _definitions(own)
 
 
-def _definitions(database: Database) -> frozenset[str]:
-    """Return the schema without white space, in which versions of SQLite may differ."""
+def _definitions(database: Database) -> frozenset[_Definition]:
     rows = database.execute("SELECT type, name, tbl_name, sql FROM sqlite_master").fetchall()
-    return frozenset("".join(":".join(map(str, row)).split()) for row in rows)
+    return frozenset(
+        _Definition(str(kind), str(name), str(table), "".join(str(sql).split()))
+        for kind, name, table, sql in rows
+    )
 
 
 class NewerSchema(StorageError):

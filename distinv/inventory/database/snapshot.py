@@ -36,6 +36,7 @@ _STEP_PAGES = 256
 """Pages copied per step: one megabyte, or a few milliseconds of CPU time."""
 _PAUSE_S = 0.002
 _PAGE_BYTES = 4096
+"""The default page size of SQLite."""
 _CHUNK_BYTES = 1 << 20
 _VACUUM_SINCE = (3, 27)
 """The first SQLite version with `VACUUM INTO`."""
@@ -300,7 +301,24 @@ def load_snapshot(data: bytes, head: SnapshotHead) -> Database:
     except BaseException:
         database.close()
         raise
-    return database
+    if database.execute("PRAGMA page_size").fetchone() == (_PAGE_BYTES,):
+        return database
+    with closing(database):
+        return _with_default_page_size(database)
+
+
+def _with_default_page_size(database: Database) -> Database:
+    """Return a copy whose pages fit a store in memory. A database tool can change the page size."""
+    copy = sqlite3.connect(MEMORY, isolation_level=None, factory=Database)
+    try:
+        with scratch_dir() as folder, closing(sqlite3.connect(folder / "image")) as file:
+            database.backup(file)  # SQLite can change the page size only in a file.
+            file.executescript(f"PRAGMA page_size = {_PAGE_BYTES}; VACUUM")
+            file.backup(copy)
+    except (OSError, sqlite3.Error) as error:
+        copy.close()
+        raise StorageError(f"the snapshot cannot be loaded: {error}") from error
+    return copy
 
 
 _CAN_SERIALIZE = hasattr(sqlite3.Connection, "serialize")
