@@ -33,6 +33,25 @@ class LimitUse(NamedTuple):
 
 _FIELDS = fields(SharedLimits)
 _NUMBERS = {field.name: number for number, field in enumerate(_FIELDS)}
+_DEFAULTS = SharedLimits()
+_LOWER_ONLY = (
+    "quantity_max",
+    "sku_chars",
+    "name_chars",
+    "reference_chars",
+    "note_chars",
+    "reason_chars",
+    "attributes_bytes",
+    "scale_max",
+    "batch_bytes",
+    "key_chars",
+    "reservation_ttl_us",
+)
+"""The limits that cannot exceed their defaults.
+
+Clients and leaders check each command against the defaults, and followers rely on that check.
+Options and older stores may contain a higher value, which acts like the default.
+"""
 
 
 @cache
@@ -70,7 +89,33 @@ def named_limits(values: Mapping[str, Any]) -> tuple[Limit, ...]:
             raise ConfigError(f"{name!r:.40} is not a shared limit; `distinv limits` lists them")
         if type(value) not in (int, float) or not value >= 1:
             raise ConfigError(f"{name} must be at least 1, or inf for no limit, not {value!r:.40}")
-    return given_limits(Limits(**values))
+    changes = given_limits(Limits(**values))
+    if problem := ineffective_limits(changes):
+        raise ConfigError(problem)
+    return changes
+
+
+def ineffective_limits(limits: Sequence[Limit]) -> str:
+    """Describe each limit that is higher than it can be. Empty if there is none."""
+    problems = []
+    for number, value in limits:
+        name = _name(number)
+        if name in _LOWER_ONLY and value > (default := getattr(_DEFAULTS, name)):
+            problems.append(
+                f"{name} cannot be raised above its default; use at most {default}, not {value}"
+            )
+    return ". ".join(problems)
+
+
+def effective_limits(limits: SharedLimits) -> dict[str, int]:
+    """Return the value that each shared limit has for a client's commands, by name."""
+    values = {}
+    for field in _FIELDS:
+        value = getattr(limits, field.name)
+        if field.name in _LOWER_ONLY:
+            value = min(value, getattr(_DEFAULTS, field.name))
+        values[field.name] = value
+    return values
 
 
 def changed(limits: Sequence[Limit], changes: Sequence[Limit]) -> tuple[Limit, ...]:

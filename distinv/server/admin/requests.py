@@ -10,9 +10,7 @@ from collections.abc import Container
 from contextlib import suppress
 
 import msgspec
-from attrs import fields_dict
 
-from distinv.config import SharedLimits
 from distinv.core import events
 from distinv.credentials import SEEN, encode_claims, encode_revoked
 from distinv.entry import NodeId
@@ -22,7 +20,7 @@ from distinv.server.context import Context
 from distinv.wire.batch import KeyDrop, LimitChange, LogCommand, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
 from distinv.wire.seal import FINGERPRINT_BYTES
-from distinv.wire.shared_limits import named_limits
+from distinv.wire.shared_limits import effective_limits, named_limits
 from distinv.wire.versions import Since
 
 RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
@@ -164,7 +162,7 @@ class AdminRequests:
             return None
         kept_us = machine.limits.keys_kept_us
         if all(each in machine.chosen_limits for each in changes):
-            limits = {name: getattr(machine.limits, name) for name in fields_dict(SharedLimits)}
+            limits = effective_limits(machine.limits)
             self.outbox.append((client, Answer(request.number, msgspec.json.encode(limits))))
         elif values.get("keys_kept_us", kept_us) < kept_us and not request.confirmed:
             self.deny(client, request, _FORGETS_KEYS.format(kept_us))

@@ -41,6 +41,7 @@ from distinv.wire.shared_limits import (
     differences,
     encode_limits,
     given_limits,
+    ineffective_limits,
     with_shared_limits,
 )
 from distinv.wire.versions import Since
@@ -123,6 +124,8 @@ def follow_limits(context: Context) -> None:
     context.node.limit_options = LimitOptions(with_shared_limits(context.limits, wanted), pending)
     if ignored := differences(changed(recorded, given), wanted, there="in the cluster"):
         context.log(f"`distinv limits` overrides this server's option: {ignored}", "warning")
+    if problem := ineffective_limits(given):
+        context.log(f"an option of this server has no effect on commands: {problem}", "warning")
 
 
 class OtherLimits:
