@@ -25,11 +25,10 @@ from distinv.storage.format import (
     read_sector_head,
     read_write,
 )
+from distinv.storage.sectors import NEARBY_SECTORS, is_nearly_blank, restore_sector
 
 _UNREADABLE = b"\xff"
 """The filler for unreadable sectors. Zeros would make them pass for sectors that are unused."""
-_CORRECTIONS_MAX = 100
-"""Number of bad sectors per segment in which to look for a flipped bit, at about 10 ms each."""
 _ENTRY_START = b"\x92\x03"
 """The first bytes of an encoded `EntryRecord`: an array of two values, and its tag."""
 
@@ -103,8 +102,9 @@ def _remains(path: Path, data: bytes, sectors: range) -> Fragment:
             if (head := read_sector_head(data, sector)) is not None:
                 heads.append(head)
     first = sectors.start
-    if not heads and first > 1 and not _is_written(data, first - 1):
-        return Fragment(path, first)  # Writes leave no gaps, so this damage is in unused space.
+    nearby = range(first - NEARBY_SECTORS, first)
+    if not heads and nearby.start > 0 and not any(_is_written(data, each) for each in nearby):
+        return Fragment(path, first)  # The damage is in unused space.
     previous = heads[-1].previous if heads else None
     if len(heads) == len(sectors):
         return Fragment(path, first, previous=previous)
@@ -129,38 +129,16 @@ def _surviving_entries(data: bytes, sectors: range) -> Iterator[StoredRecord]:
 
 
 def _corrected(data: bytes) -> bytes:
-    """Return the segment with the single flipped bits undone that the checksums can locate."""
+    """Return the segment without the flipped bits that checksums locate, or that hit blanks."""
     corrected = bytearray(data)
-    attempts = 0
     sector = next_written(data, 1)
-    while sector is not None and attempts < _CORRECTIONS_MAX:
+    while sector is not None:
         content = _sector(data, sector)
-        if not _is_valid(content):
-            attempts += 1
-            start = sector * SECTOR_BYTES
-            corrected[start : start + SECTOR_BYTES] = _without_flipped_bit(content)
+        restored = bytes(SECTOR_BYTES) if is_nearly_blank(content) else restore_sector(content)
+        start = sector * SECTOR_BYTES
+        corrected[start : start + SECTOR_BYTES] = restored or content
         sector = next_written(data, sector + 1)
     return bytes(corrected)
-
-
-def _without_flipped_bit(content: bytes) -> bytes:
-    candidate = bytearray(content)
-    for offset in range(SECTOR_BYTES):
-        for bit in range(8):
-            candidate[offset] = content[offset] ^ (1 << bit)
-            if _is_valid(bytes(candidate)):
-                return bytes(candidate)
-        candidate[offset] = content[offset]
-    return content
-
-
-def _is_valid(content: bytes) -> bool:
-    """Return whether a sector matches its checksum or is unused."""
-    try:
-        read_sector_head(content, 0)
-    except DamagedError:
-        return False
-    return True
 
 
 def _is_written(data: bytes, sector: int) -> bool:

@@ -25,7 +25,7 @@ _BLOCK_BYTES = 4_096
 _CHECKSUM_BYTES = 4
 _STRAY_BITS = 8
 """A sector with no more set bits was never written: its checksum alone would have about 16."""
-_NEARBY_SECTORS = 16
+NEARBY_SECTORS = 16
 """Writes leave no gaps, so damage this far beyond the last one is in unused space.
 
 The distance covers two blocks, because the same fault may have zeroed the writes in between.
@@ -64,12 +64,12 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
     while sector is not None:
         place = slice(sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES)
         found = bytes(data[place])
-        restored = _restored(found)
+        restored = restore_sector(found)
         data[place] = restored or _BLANK
         if restored is not None:
             has_corrections = has_corrections or restored != found
             last_written = sector
-        elif sector <= last_written + _NEARBY_SECTORS and not _is_nearly_blank(found):
+        elif sector <= last_written + NEARBY_SECTORS and not is_nearly_blank(found):
             lost.append(sector)
             last_written = sector
         sector = next_written(data, sector + 1)
@@ -98,7 +98,7 @@ def _read_block(files: Files, descriptor: int, offset: int) -> bytes:
         return _UNREADABLE * _BLOCK_BYTES
 
 
-def _is_nearly_blank(sector: bytes) -> bool:
+def is_nearly_blank(sector: bytes) -> bool:
     return _differing_bits(sector, _BLANK) <= _STRAY_BITS
 
 
@@ -112,7 +112,7 @@ def _differing_bits(one: bytes, other: bytes) -> int:
 # Heavier damage shows one of those once in a million times, and the write's hash then rejects it.
 
 
-def _restored(sector: bytes) -> bytes | None:
+def restore_sector(sector: bytes) -> bytes | None:
     """Return the sector as it was written, or None if more than one bit has changed."""
     syndrome = _syndrome(sector)
     if not syndrome:

@@ -20,7 +20,7 @@ from distinv.storage.api import PromiseRecord, Recovered, TruncateRecord
 from distinv.storage.files import Unreadable
 from distinv.storage.format import SECTOR_BYTES, encode_write
 from distinv.storage.remains import read_remains, rewrite
-from distinv.storage.sectors import _restored
+from distinv.storage.sectors import restore_sector
 from distinv.testing.conformance.storage_fixtures import (
     IDENTITY,
     base_at,
@@ -94,8 +94,8 @@ def assert_same_log(found, truth):
 def test_every_single_bit_of_a_sector_is_corrected():
     sector, _ = encode_write(7, 6, bytes(16), b"records")
     for bit in range(8 * SECTOR_BYTES):
-        assert _restored((int.from_bytes(sector) ^ 1 << bit).to_bytes(SECTOR_BYTES)) == sector
-        assert _restored((1 << bit).to_bytes(SECTOR_BYTES)) is None
+        assert restore_sector((int.from_bytes(sector) ^ 1 << bit).to_bytes(SECTOR_BYTES)) == sector
+        assert restore_sector((1 << bit).to_bytes(SECTOR_BYTES)) is None
 
 
 @pytest.mark.parametrize("seed", sweep(range(30), default=3))
@@ -118,7 +118,7 @@ def destroy_something(path, random):
     length = min(random.randint(1, 3) * SECTOR_BYTES, size_bytes - offset)
     # No journal can notice that its last writes have vanished without a trace.
     later = [each.read_bytes()[SECTOR_BYTES:] for each in segments(path) if each > segment]
-    has_later_writes = any(each and _restored(each[:SECTOR_BYTES]) for each in later)
+    has_later_writes = any(each and restore_sector(each[:SECTOR_BYTES]) for each in later)
     how = random.choice(["garbage", "cut", "zeros", "delete"][: 4 if has_later_writes else 2])
     if how == "garbage":
         overwrite(segment, offset, random.randbytes(length))

@@ -116,15 +116,16 @@ def test_read_tail_finds_the_intact_entries_of_a_damaged_write(journal: Journal)
     assert (tail.entries, tail.error) == ((new, last), None)
 
 
-def test_read_tail_reports_a_lost_last_write_but_not_damage_in_unused_space(
-    journal: Journal,
-) -> None:
+def test_read_tail_reports_a_lost_last_write_but_not_damage_in_unused_space(tmp_path: Path) -> None:
+    journal = Journal(tmp_path, segment_bytes=64 * 512)
+    journal.recover()
+    journal.commit([IdentityRecord(7, "shop")])
     (entry,) = append(journal, ORIGIN, 1)
     path, offset = sector_of(journal, entry)
     overwrite(path, 0, b"X" * 512)
-    overwrite(path, offset + 1024, b"X" * 512)
+    overwrite(path, offset + 20 * 512, b"X" * 512)
     assert read_tail(journal.directory, ORIGIN) == Tail((entry,), 7, None, "shop", 1)
-    overwrite(path, offset + 512, b"X" * 512)
+    overwrite(path, offset + 1024, b"X" * 512)
     assert read_tail(journal.directory, ORIGIN).error is not None
 
 
