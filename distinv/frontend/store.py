@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -19,7 +20,7 @@ from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
-from distinv.errors import InvalidRequest, StorageError
+from distinv.errors import ConfigError, InvalidRequest, StorageError
 from distinv.frontend.blocking_methods import BlockingInventory
 from distinv.frontend.store_clock import StoreClock, system_clock_us
 from distinv.inventory.apply.machine import Applied, StateMachine
@@ -39,11 +40,12 @@ from distinv.wire.batch import (
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.shared_limits import changed, given_limits
+from distinv.wire.shared_limits import changed, given_limits, ineffective_limits
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 T = TypeVar("T")
 
+_SESSION_ATTEMPTS = 100
 WATCH_WAIT_S = 1.0
 """Time that a watch waits for a change before it reports progress."""
 
@@ -155,6 +157,8 @@ class StoreBackend(Backend):
         check_text("A name", name, LIMITS.name_chars)
         self.machine = _LocalMachine(path, limits, durable=True)
         given, stored = given_limits(limits or LIMITS), self.machine.cluster_settings.limits
+        if problem := ineffective_limits(given):
+            logging.getLogger("distinv").warning(problem)
         self._cluster_settings = ClusterSettings(NEWEST_PROTOCOL, changed(stored, given))
         # In a cluster's backup, the limits that were set by command yield only to another command.
         self._overrides = (LimitChange(given),) if self.machine.chosen_limits else ()
@@ -268,13 +272,15 @@ class StoreBackend(Backend):
 
     def _tick(self) -> None:
         """Expire the reservations that are due, by appending empty entries."""
+        if not self.machine.limits.reservations_expired:
+            return  # No entry could expire one.
         while (due_us := self.machine.due_us) is not None and due_us <= self._now():
             self._append()
             self.machine.flush()
 
     def _apply(self, command: bytes) -> Applied:
         """Apply a command in this store's session, opening a new session if necessary."""
-        while True:
+        for _ in range(_SESSION_ATTEMPTS):
             if self._session is None:
                 nonce = self.machine.position.index + 1
                 (opened,) = self._append(OpenCommand(nonce, self._name))
@@ -284,6 +290,7 @@ class StoreBackend(Backend):
             if applied.kind == "result":
                 return applied
             self._session = None
+        raise ConfigError("every session expires before its first command; raise session_kept_us")
 
     def _append(self, *commands: LogCommand) -> Sequence[Applied]:
         machine = self.machine

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from attrs import define
 
-from distinv import InventoryStore, ReservationExpired
+from distinv import ConfigError, InventoryStore, Limits, ReservationExpired
 from distinv.frontend import store_clock
 
 MINUTE_US = 60_000_000
@@ -87,3 +87,24 @@ def test_store_clock_can_start_at_zero(begins_us: int) -> None:
         assert store.get_reservation(late).state == "held"
         with pytest.raises(ReservationExpired):
             store.commit(held)
+
+
+def test_store_does_not_hang_if_no_reservation_may_expire():
+    times = iter(range(10**15, 2 * 10**15, 10**7))
+    with InventoryStore(clock=lambda: next(times), limits=Limits(reservations_expired=0)) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 1})
+        store.reserve({"MUG": 1}, ttl=1)
+        assert store.available("MUG") == 0
+
+
+def test_store_whose_sessions_expire_at_once_says_so():
+    times = iter(range(10**15, 2 * 10**15, 10))
+    store = InventoryStore(clock=lambda: next(times), limits=Limits(session_kept_us=1))
+    with store, pytest.raises(ConfigError, match="session_kept_us"):
+        store.put_item("MUG")
+
+
+def test_store_warns_of_a_limit_that_cannot_be_raised(caplog):
+    InventoryStore(limits=Limits(note_chars=5_000)).close()
+    assert "note_chars cannot be raised" in caplog.text
