@@ -126,6 +126,10 @@ class MemoryStorage:
         if not follows(self._durable.before, self._durable.entries):
             raise CorruptLog("a stored entry does not match its hash")
         self._failure = ""
+        return self.contents()
+
+    def contents(self) -> Recovered:
+        """Return the durable state without checking it, even if the storage is not open."""
         identity = self._durable.identity
         return Recovered(
             node=None if identity is None else NodeId(identity.node),

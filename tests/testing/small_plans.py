@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
-from distinv.testing.simulator.faults.kinds import Cut, Fault
+from distinv.testing.simulator.faults.kinds import Blank, Cut, Fault
 from distinv.testing.simulator.plan import Plan, draw_plan
 
 MS = 1_000
@@ -54,3 +54,19 @@ SPLIT = calm_plan(
 """A plan that partitions the leader and one client from the rest. With the canary bug, both sides
 commit.
 """
+
+_REPLACED_DISK = calm_plan(Blank(600 * MS, "server-2", MS), keep=3, duration_us=700 * MS)
+_SLOW_CHECK = evolve(_REPLACED_DISK, idle_us=2_000 * MS, check_us=2_600 * MS, payload_bytes=32_000)
+_SLOW_CHECK_ON_LOG = evolve(
+    _SLOW_CHECK,
+    shared_log=True,
+    faults=(Blank(3_000 * MS, "server-2", MS),),  # By then, the log has its first snapshot.
+    duration_us=3_100 * MS,
+)
+
+RECOVERY_BUGS = {
+    "rejection-believed": (evolve(_REPLACED_DISK, misread=1.0), "gave up an intact store"),
+    "log-not-held": (_SLOW_CHECK, "snapshots to recover"),
+    "log-trimmed-early": (_SLOW_CHECK_ON_LOG, "snapshots to recover"),
+}
+"""For each injected bug in recovery, a plan that exposes it and a part of the failure."""

@@ -2,7 +2,7 @@
 
 import pytest
 from attrs import evolve
-from small_plans import MS, calm_plan
+from small_plans import MS, RECOVERY_BUGS, calm_plan
 from sweeps import sweep
 
 from distinv.errors import LogUnavailable
@@ -95,7 +95,9 @@ def test_shared_log_simulation_is_deterministic():
     assert run(1, plan).digest == run(1, plan).digest != run(2, plan).digest
 
 
-@pytest.mark.parametrize("bug", sweep(SHARED_LOG_BUGS, default=1))
+@pytest.mark.parametrize(
+    "bug", sweep([bug for bug in SHARED_LOG_BUGS if bug not in RECOVERY_BUGS], default=1)
+)
 def test_simulator_detects_injected_shared_log_bug(bug):
     with SHARED_LOG_BUGS[bug]():
         seed = next(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from small_plans import MS, SPLIT, calm_plan
+from small_plans import MS, RECOVERY_BUGS, SPLIT, calm_plan
 from sweeps import sweep
 
 from distinv.cli.main import main
@@ -44,6 +44,8 @@ from distinv.testing.simulator.simulation import Outcome, simulate
 ROOT = Path(__file__).parents[2]
 
 TINY = calm_plan(servers=1, duration_us=1)
+
+TESTED_ELSEWHERE = {*EXPOSED_BY, *SHARED_LOG_BUGS, *RECOVERY_BUGS}
 
 TARGETED_PLANS = {
     CANARY: SPLIT,
@@ -167,7 +169,7 @@ def test_different_seeds_produce_different_runs() -> None:
 
 @pytest.mark.parametrize(
     "bug",
-    sweep([bug for bug in INJECTED_BUGS if bug not in EXPOSED_BY | SHARED_LOG_BUGS], default=3),
+    sweep([bug for bug in INJECTED_BUGS if bug not in TESTED_ELSEWHERE], default=3),
 )
 def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
@@ -319,7 +321,8 @@ def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
 def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
-    assert kinds == set(KINDS) - {"Move", "Ahead", "Damage", "Revoke", "ChangeKey", "Switch"}
+    newer = {"Move", "Ahead", "Damage", "LoseWrite", "Revoke", "ChangeKey", "Switch"}
+    assert kinds == set(KINDS) - newer
 
 
 @pytest.mark.sweep

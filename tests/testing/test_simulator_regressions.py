@@ -11,6 +11,7 @@ from attrs import evolve
 
 from distinv.client.open_calls import Completion
 from distinv.errors import NoQuorum, OutcomeUnknown, StoreDamaged, TimedOut
+from distinv.sharedlog.relay import Relay
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import EVENTS_MAX, MS
@@ -107,7 +108,11 @@ def test_follower_delays_second_snapshot_until_the_first_is_journaled() -> None:
     assert maintenance.fetch.source == leader
 
 
-def test_relay_delays_second_snapshot_until_the_first_is_journaled() -> None:
+def test_relay_delays_second_snapshot_until_the_first_is_journaled(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # The other relay would otherwise hold the log, and no second snapshot would be needed.
+    monkeypatch.setattr(Relay, "_is_catching_up", lambda *_: False)
     run, server, begin = with_unrecorded_snapshot(shared_log=True)
     server.pause(run.world.now + 1_000 * MS)
     let_pass(run, 1_800 * MS)
@@ -251,7 +256,9 @@ def test_refused_final_call_is_repeated_after_the_operator_breaks_a_tie(
     assert fault.inject(run)
     wait(run, lambda: all(each.engine.node.is_suspect for each in pair))
     refuse = Mock(side_effect=StoreDamaged("a level is unreadable"))
-    monkeypatch.setattr(run.budget.damaged.engine.machine, "check_rows_for", refuse)
+    monkeypatch.setattr(
+        next(each for each in pair if each.is_spoiled).engine.machine, "check_rows_for", refuse
+    )
     monkeypatch.setattr(Plan, "progress_us", 5_000 * MS)
     assert simulation._run_liveness_phase() == ""
     refuse.assert_called()

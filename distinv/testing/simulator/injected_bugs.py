@@ -35,10 +35,12 @@ from distinv.server.engine import Engine
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
 from distinv.server.peers.duplicate_identity import DuplicateIdentity
+from distinv.server.store.repair import Repair
+from distinv.server.store.retention import Retention
 from distinv.sharedlog import records, relay
 from distinv.storage.api import Recovered
 from distinv.storage.memory import MemoryStorage
-from distinv.wire.messages import Promise
+from distinv.wire.messages import Promise, StoreReport
 
 Bug = Callable[[], AbstractContextManager[None]]
 CANARY = "minority-decides"
@@ -299,6 +301,31 @@ def multicasts_confused() -> AbstractContextManager[None]:
         original(multicaster, incoming, replace(message, instance=multicaster._instance), now)
 
     return _replaced(Multicaster, "receive", receive)
+
+
+@_bug("log-not-held")
+def log_not_held() -> AbstractContextManager[None]:
+    """Servers compact the log while another server is still checking its snapshot."""
+    return _replaced(Retention, "on_progress", lambda *_: None)
+
+
+@_bug("rejection-believed")
+def rejection_believed() -> AbstractContextManager[None]:
+    """A server marks its store as damaged because a receiver could not read its snapshot."""
+    original = Repair.on_report
+
+    def on_report(repair: Repair, peer: NodeId, report: StoreReport, now: int) -> None:
+        original(repair, peer, report, now)
+        if repair._maintenance.sender.must_check:
+            repair.on_damage("another server found damage in a snapshot of it")
+
+    return _replaced(Repair, "on_report", on_report)
+
+
+@_bug("log-trimmed-early", shared_log=True)
+def log_trimmed_early() -> AbstractContextManager[None]:
+    """Servers trim a shared log while another server is still checking its snapshot."""
+    return _replaced(relay.Relay, "_is_catching_up", lambda *_: False)
 
 
 @_bug("terms-ignored", shared_log=True)

@@ -15,6 +15,7 @@ from distinv.testing.simulator.cluster.servers import DAMAGES
 from distinv.testing.simulator.cluster.settings import (
     CONNECTED,
     ELECTIONS,
+    IDLE_US,
     LATER_SEEDS,
     LEFTOVERS,
     MS,
@@ -30,7 +31,7 @@ from distinv.testing.simulator.faults.generator import (
     draw_pace,
     draw_switches,
 )
-from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Damage, Fault, Rot
+from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Damage, Fault, LoseWrite, Rot
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
 from distinv.wire.frame import DATAGRAM_BYTES_MAX
@@ -40,6 +41,10 @@ EVENTS_FACTOR = 2
 """The event limit of the fault phase, as a multiple of the expected number of events."""
 
 _SLOWER = 4
+_LOSSES = (Rot, LoseWrite, Blank, ChangeVote)
+"""The faults that cost a server its journal or its vote."""
+_SHORT_IDLE_US = 2_000 * MS
+"""A `link_idle_us` that still exceeds the pauses between a link's retransmissions."""
 
 
 @frozen
@@ -50,7 +55,7 @@ class Plan(PlanSettings):
 
     @property
     def has_damage(self) -> bool:
-        return any(isinstance(fault, Damage) for fault in self.faults)
+        return self.setbacks > 0 or any(isinstance(fault, Damage) for fault in self.faults)
 
     def with_slow_disks(self, sync_us: int) -> Plan:
         """Return this plan with slow disks on all servers.
@@ -155,6 +160,10 @@ BOUNDS: dict[str, tuple[float, float]] = {
     "events": (1, 200_000),
     "keep": (1, 100_000),
     "evict_us": (1, 600_000 * MS),
+    "check_us": (0, 600_000 * MS),
+    "idle_us": (_SHORT_IDLE_US, IDLE_US),
+    "misread": (0.0, 1.0),
+    "setbacks": (0, 100),
     "stream": (0, 1_000_000_000),
 }
 """Inclusive range that `Plan.changed` accepts for each numeric setting."""
@@ -240,22 +249,55 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     if not born and 2 * len(late) < servers and Random(f"surplus {seed}").random() < 0.7:
         # This is the lowest value with which no fault may lead to a second cluster.
         plan = evolve(plan, expected=servers // 2 + 1)
+    plan = _with_lost_writes(Random(f"lost writes {seed}"), plan)
     plan = _with_damage(Random(f"damage {seed}"), plan)
     if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
-        plan = plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
-    return plan
+        return plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
+    return _with_setbacks(Random(f"setbacks {seed}"), plan)
+
+
+def _with_setbacks(random: Random, plan: Plan) -> Plan:
+    """In some plans, make servers need snapshots repeatedly, with read errors and slow checks."""
+    if not 3 <= plan.servers <= 5 or random.random() >= 0.16:
+        return plan
+    plan = evolve(
+        plan,
+        heal_all=True,
+        keep=random.choice((3, 3, 10)),
+        payload_bytes=32_000,  # With small datagrams, the snapshots would dominate the cost.
+        misread=random.choice((0.0, 0.4)),
+        setbacks=random.choice((1, 2, 3)),
+    )
+    if random.random() >= 0.3:
+        return plan
+    # A run with the real timeout costs as much as forty others.
+    idle_us = IDLE_US if random.random() < 0.03 else _SHORT_IDLE_US
+    check_us = idle_us * random.randrange(130, 160) // 100
+    return evolve(plan, idle_us=idle_us, check_us=check_us, tight=False, setbacks=1)
+
+
+def _with_lost_writes(random: Random, plan: Plan) -> Plan:
+    """In some plans, destroy the last write of a journal. Most of these runs heal all servers."""
+    if plan.servers < 3 or random.random() >= 0.12:
+        return plan
+    targets = (LEADER, *[f"server-{number}" for number in range(plan.servers)])
+    faults = list(plan.faults)
+    for _ in range(random.choice((1, 2, 4))):
+        at_us = random.randrange(plan.duration_us * 9 // 10)
+        faults.append(LoseWrite(at_us, random.choice(targets), random.randrange(100 * MS)))
+    faults.sort(key=lambda each: each.at_us)
+    return evolve(plan, heal_all=plan.heal_all or random.random() < 0.5, faults=tuple(faults))
 
 
 def _with_damage(random: Random, plan: Plan) -> Plan:
-    """In some plans, damage a store. The other servers then keep their disks and their votes."""
+    """In some plans, damage stores. The servers then keep their journals and their votes."""
     if plan.servers < 3 or random.random() >= 0.25:
         return plan
-    target = random.choice((LEADER, f"server-{random.randrange(plan.servers)}"))
-    faults = [each for each in plan.faults if not isinstance(each, Rot | Blank | ChangeVote)]
-    faults += [
-        Damage(random.randrange(plan.duration_us), target, random.choice((*DAMAGES, "diverge")))
-        for _ in range(random.choice((2, 4)))
-    ]
+    targets = (LEADER, *[f"server-{number}" for number in range(plan.servers)])
+    faults = [each for each in plan.faults if not isinstance(each, _LOSSES)]
+    for _ in range(random.choice((2, 4, 6))):
+        at_us = random.randrange(plan.duration_us)
+        faults.append(Damage(at_us, random.choice(targets), random.choice((*DAMAGES, "diverge"))))
     return evolve(plan, heal_all=True, faults=tuple(sorted(faults, key=lambda each: each.at_us)))
 
 

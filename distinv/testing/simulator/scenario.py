@@ -22,7 +22,7 @@ from distinv.testing.simulator.checks.switches import SwitchCall
 from distinv.testing.simulator.cluster.clients import SimClient
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
-from distinv.testing.simulator.cluster.settings import ELECTIONS, MS
+from distinv.testing.simulator.cluster.settings import ELECTIONS, IDLE_US, MS
 from distinv.testing.simulator.plan import Plan, draw_plan
 
 TIMEOUT_US = 10_000 * MS
@@ -106,6 +106,10 @@ class Schedule:
             mixed=False,
             lacks_plugins=-1,
             connected="none",
+            check_us=0,
+            idle_us=IDLE_US,
+            misread=0.0,
+            setbacks=0,
         ).changed(self.settings)
 
 

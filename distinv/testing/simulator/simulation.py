@@ -31,6 +31,7 @@ from distinv.testing.simulator.faults.shared_log import disturb_log, lose_record
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
+from distinv.testing.simulator.recovery import Recovery
 from distinv.testing.simulator.scenario import Overdue, Scenario, Schedule, SituationMissed
 
 TARGET_TIMEOUT_US = 600_000
@@ -218,45 +219,44 @@ class Simulation:
         self._healed_us = world.now
         scripted = None if self._scenario is None else self._scenario.healing
         cluster.heal(cluster.budget.choose_quorum() if scripted is None else list(scripted))
-        for client in cluster.clients:
-            client.wind_up()
-        if self.plan.switching:
-            cluster.clients[0].switch_finally(cluster.random)
-        timeout_us = self.plan.progress_us
-        if not world.run_until(world.now + timeout_us, self._finished) and not (
-            self._break_tie() and world.run_until(world.now + timeout_us, self._finished)
-        ):
+        if self._must_reach_full_strength():
+            self._recover_under_load()
+        else:
+            self._wind_up()
+        if not world.run_until(world.now + self.plan.progress_us, self._finished):
             return f"liveness: {self._describe_stall()}"
-        until = world.now + timeout_us
-        while (damaged := cluster.budget.damaged) and (damaged.needs_repair or cluster.behind()):
-            if world.now > until:
-                return f"liveness: {damaged.name} has not repaired its store"
-            world.run_until(world.now + TARGET_POLL_US, lambda: False)
         for client in cluster.clients:
             if client.problems:
                 return f"liveness: {client.problems[0]}"
         self._check_end()
         return ""
 
-    def _break_tie(self) -> bool:
-        """Act as the operator if only two current stores exist, and both report that they differ.
+    def _must_reach_full_strength(self) -> bool:
+        if not self.plan.heal_all:
+            return False
+        if self.plan.tests_recovery:
+            return True
+        return self._scenario is None and self.world.seed >= LATER_SEEDS
 
-        No server can know which of the two is right. Return whether there was such a tie.
-        """
-        behind, wrong = self.cluster.behind(), self.cluster.budget.damaged
-        current = [
-            each.engine for each in self.cluster.quorum if each.engine and each not in behind
-        ]
-        if wrong is None or len(current) != 2 or not all(each.node.is_suspect for each in current):
-            return False
-        if len({each.machine.state_digest() for each in current}) == 1:
-            return False
-        self.world.note(wrong.name, "has its store discarded by the operator")
-        wrong.discard_store()
-        # During the tie, no other server could take over from a store that is also damaged.
-        for client in self.cluster.clients:
-            client.retry_after_repair()
-        return True
+    def _recover_under_load(self) -> None:
+        recovery = Recovery(self.cluster)
+        recovery.start_selling()
+        if self.plan.check_us:
+            # A quorum may need a snapshot, whose check can outlast the timeout of the final calls.
+            recovery.wait_for_full_strength()
+        self._wind_up()
+        recovery.wait_for_full_strength()
+        for _ in range(self.plan.setbacks):
+            recovery.inject_setback()
+            recovery.wait_for_full_strength()
+        recovery.stop_selling()
+
+    def _wind_up(self) -> None:
+        cluster = self.cluster
+        for client in cluster.clients:
+            client.wind_up()
+        if self.plan.switching:
+            cluster.clients[0].switch_finally(cluster.random)
 
     def _check_end(self) -> None:
         self.world.history.check_reported_failures()

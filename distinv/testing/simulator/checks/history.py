@@ -90,6 +90,10 @@ class History:
 
         This includes old leaders that have been replaced but still serve requests.
         """
+        self.running_ids: Callable[[], list[NodeId]] = list
+        """Callback that returns the ids of the running servers."""
+        self.quorum_led_us = 0
+        """The last time at which a server was leading while a quorum of its voters was running."""
         self.acquainted: Callable[[], object] = lambda: None
         """Callback that returns None until every running server has heard from every cluster
         member.

@@ -104,6 +104,9 @@ class SimClient(Process):
         Servers must reject such a client if it has seen changes that the restore discarded.
         """
         self.winding_up = False
+        self._keeps_selling = False
+        """Whether the workload continues although the client is winding up."""
+        self._think_us = world.plan.think_us
         self.final_done = False
         self.problems: list[str] = []
         self._damage_problems: list[str] = []
@@ -171,11 +174,11 @@ class SimClient(Process):
     # --- workload -----------------------------------------------------------------------------
 
     def _call_later(self) -> None:
-        think_us = self._random.randrange(self.world.plan.think_us)
+        think_us = self._random.randrange(self._think_us)
         self.after(think_us, self._work)
 
     def _work(self) -> None:
-        if self.winding_up:
+        if self.winding_up and not self._keeps_selling:
             return
         if self._random.random() < 0.3:
             self._query()
@@ -304,13 +307,32 @@ class SimClient(Process):
             self._call_later()
             self.wake(self.world.now)
 
-    def wind_up(self) -> None:
-        """Stop the workload, and submit a final write and read that must succeed."""
-        self.winding_up = True
+    def keep_selling(self, call_us: int) -> None:
+        """Make a call about every `call_us` until `stop_selling`, even after `wind_up`."""
+        self._keeps_selling = True
+        self._recover()
+        callers = self.world.plan.callers
+        if self._incarnation == 1:
+            callers += len(SETUP)  # Every call is followed by another.
+        self._think_us = 2 * callers * call_us
+
+    def stop_selling(self) -> None:
+        self._keeps_selling = False
+
+    def _recover(self) -> None:
         if self.denied and self.alive:
             self.crash()
         if not self.alive:
             self.start()
+
+    @property
+    def has_final_calls(self) -> bool:
+        return bool(self._final)
+
+    def wind_up(self) -> None:
+        """Stop the workload, and submit a final write and read that must succeed."""
+        self.winding_up = True
+        self._recover()
         self._final = [self._submit(FINAL_COMMAND), self._query()]
         self.wake(self.world.now)
 

@@ -20,6 +20,7 @@ from distinv.entry import (
 )
 from distinv.inventory.apply.machine import StateMachine
 from distinv.multicast.api import MulticastFactory
+from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.clients import SimClient
 from distinv.testing.simulator.cluster.fault_budget import FaultBudget
 from distinv.testing.simulator.cluster.servers import SimServer, WriteTrap
@@ -60,6 +61,7 @@ class SimCluster:
             for server in (*self.servers, *self.copies)
             if server.engine is not None and server.leads
         ]
+        world.history.running_ids = lambda: [each.node_id for each in self.servers if each.alive]
         world.history.acquainted = self._acquainted
         self.processes: list[Process] = [*self.servers, *self.clients]
         for process in self.processes:
@@ -142,6 +144,20 @@ class SimCluster:
         if not self.world.healed:
             self.start(server)
 
+    def start_or_replace(self, server: SimServer) -> None:
+        """Start a server. Act as the operator if it cannot know that others have its data.
+
+        That is so if its remains name no voter set, or name it as the only voter.
+        """
+        self.start(server)
+        if not server.broken or not server.disk.rotten:
+            return
+        if server.knows_other_copies:
+            raise SafetyViolation(f"{server.name} needlessly asks for an operator: {server.broken}")
+        self.world.note(server.name, "gets an empty disk from the operator")
+        self.budget.lose(server)
+        self.start(server)
+
     def start_client(self, client: SimClient) -> None:
         if not client.alive:
             client.start()
@@ -162,7 +178,7 @@ class SimCluster:
             if server in self.quorum:
                 server.disk.stalled_until = server.disk.full_until = 0
                 server.disk.sync_us = self.plan.sync_us
-                self.start(server)
+                self.start_or_replace(server)
             else:
                 fault = self.plan.leftovers[server.number]
                 if fault == "half" and self.plan.evicts:

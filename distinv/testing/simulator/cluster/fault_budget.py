@@ -3,7 +3,7 @@
 A cluster needs a majority of its voters to make progress, so a majority must keep their disks. This
 rule applies to every voter set that is in use or may be used next.
 
-A corrupted disk counts as lost, because its server can keep running but can never restart.
+A damaged journal counts as lost, because its server may have to rejoin under a new id.
 """
 
 from __future__ import annotations
@@ -26,11 +26,17 @@ class FaultBudget:
         self._plan = plan
         self._servers = servers
         self._limits = limits
-        self._lost: list[NodeId] = []
-        """Ids of servers whose disks were lost."""
+        self._wiped: list[NodeId] = []
+        """Ids of servers whose disks were wiped."""
         self._removed: list[NodeId] = []
         """Voters whose removal has been requested, and may still be pending."""
-        self.damaged: SimServer | None = None
+        self._demoted: list[NodeId] = []
+        """Servers whose removal has ever been requested."""
+
+    @property
+    def _lost(self) -> list[NodeId]:
+        """The ids that will never take part again."""
+        return [*self._wiped, *[node for each in self._servers for node in each.lost_ids]]
 
     # --- fault phase --------------------------------------------------------------------------
 
@@ -41,6 +47,8 @@ class FaultBudget:
         """
         sets = self.sets()
         if not sets or not server.disk.last_index:
+            return False
+        if rots and self.might_form_second_cluster(server):
             return False
         others = [each.disk for each in self._servers if each is not server]
         if not any(disk.last_index and not disk.rotten for disk in others):
@@ -60,14 +68,13 @@ class FaultBudget:
         )
 
     def may_damage(self, server: SimServer) -> bool:
-        """Allow damage to one store, once there are enough servers to outvote and repair it."""
+        """Allow damage to a store if enough intact ones remain to outvote and repair it."""
         known = () if server.engine is None else server.engine.servers()
-        if sum(each.votes or self._plan.shared_log for each in known) < 3:
-            return False
+        voting = sum(each.votes or self._plan.shared_log for each in known)
         if any(len(voters) == 1 for voters in self.sets()):
             return False
-        self.damaged = self.damaged or server
-        return server is self.damaged
+        bad = [each for each in self._servers if each is server or each.is_spoiled]
+        return voting >= 3 and len(bad) <= voting - majority(voting)
 
     def may_remove(self, server: SimServer) -> bool:
         """Return whether it is safe to remove this server from the voters.
@@ -124,7 +131,9 @@ class FaultBudget:
         toward that threshold.
         """
         uninitialized = [
-            each for each in self._servers if each is server or not each.disk.last_index
+            each
+            for each in self._servers
+            if each is server or each.disk.rotten or not each.disk.last_index
         ]
         remembered = len(self._lost) + 1 if len(uninitialized) > 1 else 0
         return len(uninitialized) + remembered >= min(
@@ -133,7 +142,7 @@ class FaultBudget:
 
     def lose(self, server: SimServer) -> None:
         """Wipe the server's disk, and record its id as lost."""
-        self._lost.append(server.node_id)
+        self._wiped.append(server.node_id)
         server.lose_disk()
 
     def change_vote(self, server: SimServer, *, votes: bool) -> None:
@@ -142,6 +151,11 @@ class FaultBudget:
             self._removed = [node for node in self._removed if node != server.node_id]
         else:
             self._removed.append(server.node_id)
+            self._demoted.append(server.node_id)
+
+    def was_demoted(self, server: SimServer) -> bool:
+        """Return whether the server may be staying without a vote at the operator's request."""
+        return server.node_id in self._demoted
 
     def _left_after_removals(self, voters: Sequence[NodeId]) -> int:
         """Return how many of these voters will remain after all pending removals."""
@@ -168,6 +182,8 @@ class FaultBudget:
         removals shrink the voter set. A voter that lost its disk counts as faulty until it is
         replaced.
         """
+        if self._plan.heal_all:
+            return list(self._servers)
         intact = [server for server in self._servers if not server.disk.rotten]
         sets = self.sets()
         ids = {server.node_id for server in self._servers}
@@ -175,7 +191,7 @@ class FaultBudget:
         most = odd_voters(len(self._servers) + len(lost_ids), self._limits.voters_max)
         fewest = min([self._left_after_removals(voters) for voters in sets], default=0)
         broken = most - majority(most)
-        if self._plan.heal_all or self._plan.evicts or not fewest or broken >= majority(fewest):
+        if self._plan.evicts or not fewest or broken >= majority(fewest):
             return intact  # A cluster that is not bootstrapped yet also ends up here.
 
         def needed(voters: tuple[NodeId, ...]) -> int:

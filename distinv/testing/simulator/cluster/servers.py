@@ -13,8 +13,19 @@ from typing import Any, NamedTuple, TypeAlias
 from distinv.core.events import ServerState
 from distinv.core.leader import Leader
 from distinv.core.log import Log
+from distinv.core.quorum import is_quorum
 from distinv.election.api import ElectionFactory
-from distinv.entry import Entry, EntryKind, NodeId, Position, SnapshotHead, Voter, VoterSet
+from distinv.entry import (
+    NO_BALLOT,
+    Entry,
+    EntryKind,
+    NodeId,
+    Position,
+    SnapshotHead,
+    Voter,
+    VoterSet,
+    decode_voters,
+)
 from distinv.errors import CorruptLog, IdentityInUse, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.snapshot import Snapshot
@@ -22,20 +33,23 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
+from distinv.runtime.journal_repair import plan_repair
 from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.runtime.reconcile import open_store
-from distinv.runtime.snapshots import MemorySnapshots, replace_store
+from distinv.runtime.snapshots import replace_store
 from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.engine import Engine, Start, Turn
 from distinv.server.peers.identity_check import IdentityCheck
-from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
+from distinv.server.peers.lost_journal import LostJournal
+from distinv.storage.api import BaseRecord, EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.checks.switches import describe
 from distinv.testing.simulator.cluster.disk import Disk
 from distinv.testing.simulator.cluster.plugins import ServerPlugins
+from distinv.testing.simulator.cluster.snapshots import SimSnapshots
 from distinv.testing.simulator.cluster.world import Process, World
 from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.wire.endpoint import Endpoint
@@ -45,6 +59,8 @@ from distinv.wire.seal import KeySeal
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 APPLY_PER_TURN = 8
+RESTART_US = 100_000
+"""Time after which a service manager restarts a server that a damaged journal has stopped."""
 STALL_GRACE_US = 150_000
 """Grace period for a leader to notice a stalled disk, which it checks at every heartbeat."""
 
@@ -58,6 +74,15 @@ DAMAGES = {
     ),
     "block": "UPDATE ledger_blocks SET body = zeroblob(length(body))",
 }
+
+
+class _Opened(NamedTuple):
+    """The data with which a server starts."""
+
+    recovered: Recovered
+    machine: StateMachine
+    damage: str = ""
+    lost_journal: LostJournal | None = None
 
 
 class CrashPoint(NamedTuple):
@@ -139,9 +164,14 @@ class SimServer(Process):
         self.disk = Disk(world, self.name, plan.sync_us * slow)
         self._store: Snapshot | None = None
         """The durable contents of the store, which survive a crash."""
-        self._snapshots = MemorySnapshots(world.config.limits, self._open_copy)
+        self._snapshots = SimSnapshots(world, self.name, self._open_copy, lambda: self.is_spoiled)
         self._installing = False
-        self._spoiled: WatchedMachine | None = None
+        self._jobs = 0
+        """Number of running background jobs. The store is not replaced under them."""
+        self._spoiled_by: tuple[str, ...] = ()
+        """The kinds of damage that faults have done to the current store."""
+        self._store_spoiled_by: tuple[str, ...] = ()
+        """The kinds of damage in the durable contents of the store."""
         self._last_log: Log | None = None
         """The log of the most recent engine."""
         self.node_id = NodeId(0)
@@ -153,7 +183,14 @@ class SimServer(Process):
         self._crash_after: tuple[int, int] | None = None
         """The id of a write whose sync will crash the server, and the downtime."""
         self.broken = ""
-        """The reason why the server can never run again, or ""."""
+        """The reason why the server cannot run again without an operator, or ""."""
+        self.lost_ids: list[NodeId] = []
+        """The ids that the server has given up, because its journal may have lost a promise."""
+        self._waiting_since: int | None = None
+        """Time since which the server has been running without its journal, or None."""
+        self._applied_mark = 0
+        """The index in the `applied` file."""
+        self._mark_random = Random(f"mark of {self.name} {world.seed} {plan.stream}")
         self._rolled_back = False
         """Whether the disk was replaced with an older copy, which may lack acknowledged entries."""
         self._identity_check: IdentityCheck | None = None
@@ -180,24 +217,19 @@ class SimServer(Process):
 
     # --- lifecycle ----------------------------------------------------------------------------
 
-    def start(self) -> None:
-        """Start the server. If its disk is corrupted, log the error and stay down."""
+    def start(self, joins: int = 0) -> None:
+        """Start the server. If only an operator can repair its journal, log that and stay down.
+
+        `joins` is the id of the cluster that an empty server must join, or 0.
+        """
         world = self.world
         try:
-            recovered = self.disk.recover(self._synced)
+            opened = self._open_or_repair()
         except CorruptLog as problem:
             self.broken = str(problem)
             world.note(self.name, f"cannot start: {problem}")
             return
-        machine, recovered, begun, self._damage = open_store(
-            self._open_store, recovered, self._snapshots, self.name
-        )
-        if begun is not None:
-            world.note(
-                self.name,
-                f"reset its journal; the log now starts after entry {begun.position.index}",
-            )
-            self.disk.commit([begun])
+        recovered = opened.recovered
         if world.plan.sealed:
             self._keyring = Keyring(self.keys or world.keys, self._keep_keys)
         self.boot = world.random_id()
@@ -206,18 +238,90 @@ class SimServer(Process):
         self._crash_after = None
         self.displaced = None
         self._installing = False
+        self._jobs = 0
         # A server with an empty disk gets a new id, because ids are never reused.
         self.node_id = recovered.node if recovered.node is not None else world.random_id()
         random = Random(f"{self.name} {self._incarnation} {world.seed} {world.plan.stream}")
         self.alive = True
-        self._pending_start = partial(self._start_engine, recovered, machine, random)
-        self._opened = machine
+        self._pending_start = partial(self._start_engine, opened, random, joins)
+        self._opened = opened.machine
         if recovered.node is None:
             self._enter()
         else:
             self._identity_check = self._make_identity_check(random)
             world.note(self.name, "checks whether another process is using the same server id")
             self.wake(world.now + 10)
+
+    def _open_or_repair(self) -> _Opened:
+        """Open the journal and the store as `runtime/resources.py` does. Raises CorruptLog."""
+        try:
+            return self._open()
+        except CorruptLog as damage:
+            if not (self.disk.rotten or self.is_spoiled or self._rolled_back):
+                raise SafetyViolation(f"{self.name} gave up an intact journal: {damage}") from None
+            lost = self._repair_journal(str(damage))
+        if lost is None:
+            self.world.note(self.name, "has repaired its journal")
+            return self._open()
+        self.world.note(self.name, "has lost its journal, and waits for a leader")
+        if self.node_id not in self.lost_ids:
+            self.lost_ids.append(self.node_id)
+        self._waiting_since = self.world.now
+        return _Opened(self.disk.stand_in(), self._snapshots.stand_in(), lost_journal=lost)
+
+    def _open(self) -> _Opened:
+        recovered = self.disk.recover(self._synced)
+        machine, recovered, begun, damage = open_store(
+            self._open_store, recovered, self._snapshots, self.name
+        )
+        if damage:
+            self._spoiled_by += self._store_spoiled_by
+        else:
+            self._spoiled_by = self._store_spoiled_by  # The crash may have undone the damage.
+        if begun is not None:
+            self.world.note(
+                self.name,
+                f"reset its journal; the log now starts after entry {begun.position.index}",
+            )
+            self.disk.commit([begun])
+        if self._applied_mark > self.disk.last_index:
+            machine.abandon()
+            raise CorruptLog("the journal ends before an entry that the server has applied")
+        return _Opened(recovered, machine, damage)
+
+    def _repair_journal(self, problem: str) -> LostJournal | None:
+        """Rewrite the journal, or return what is lost, as `repair_journal` does."""
+        remains = self.disk.remains()
+        if remains.end is not None and remains.end.index < self._applied_mark:
+            remains.note_gap()
+        outcome = plan_repair(remains, self._store_end(), self._plugins.settings(), problem)
+        if isinstance(outcome, LostJournal):
+            return outcome
+        self.disk.rewrite(outcome)
+        if self.disk.last_index < self._applied_mark:
+            self._applied_mark = 0
+        return None
+
+    def _store_end(self) -> BaseRecord | None:
+        """Describe the last entry in the store, or return None if the store cannot be trusted."""
+        try:
+            self._snapshots.check_not_outvoted()
+            machine = self._open_store()
+        except StoreDamaged:
+            return None
+        position, time_us, voters = machine.position, machine.time_us, machine.voters
+        machine.abandon()
+        return None if voters is None else BaseRecord(position, time_us, *voters)
+
+    @property
+    def knows_other_copies(self) -> bool:
+        """Whether this stopped server's files show that it was never alone with its data."""
+        remains = self.disk.remains()
+        sets = [base.voters for base in (remains.base, self._store_end()) if base is not None]
+        for entry in remains.entries.values():
+            if entry.kind == EntryKind.VOTERS:
+                sets.append(decode_voters(entry.payload))
+        return bool(sets) and all(len(each.voters) != 1 for each in sets)
 
     def _endpoint(self, node: NodeId, boot: int, random: Random) -> Endpoint:
         config, payload_bytes = self.world.config, self.world.plan.payload_bytes
@@ -245,16 +349,17 @@ class SimServer(Process):
         self._identity_check = None
         self._pending_start()
 
-    def _start_engine(self, recovered: Recovered, machine: StateMachine, random: Random) -> None:
+    def _start_engine(self, opened: _Opened, random: Random, joins: int) -> None:
         world = self.world
         self.engine_started, self._due = True, 0
         context = Context(
             settings=self._plugins.settings(),
             timing=world.config.timing,
             limits=world.config.limits,
-            machine=machine,
+            machine=opened.machine,
             check_command=decode_command_untrusted,
             read_log=self.disk.read,
+            scrub_log=self.disk.scrub if opened.lost_journal is None else None,
             endpoint=self._endpoint(self.node_id, self.boot, random),
             election=self._plugins.election,
             multicast=self._plugins.multicast,
@@ -264,7 +369,15 @@ class SimServer(Process):
             group=BROADCAST,
             keyring=self._keyring,
         )
-        self.engine = Engine(context, Start(recovered, self.now, self._damage), self._backend())
+        start = Start(
+            opened.recovered,
+            self.now,
+            opened.damage,
+            joins=joins,
+            committed=self._applied_mark if opened.lost_journal is None else 0,
+            lost_journal=opened.lost_journal,
+        )
+        self.engine = Engine(context, start, self._backend())
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
 
@@ -292,9 +405,14 @@ class SimServer(Process):
         if machine.position.index and self.random.random() < 0.5:
             # The whole store happened to reach the disk.
             with suppress(StoreDamaged):
-                self._store = machine.snapshot_writer(Path())()
+                self._keep(machine.snapshot_writer(Path())())
+        self._applied_mark = max(self._applied_mark, machine.position.index)
+        if self._mark_random.random() < 0.5:  # The `applied` file is never synced.
+            self._applied_mark = self._mark_random.randint(0, self._applied_mark)
         machine.abandon()
-        self._last_log = self.engine.node.log
+        if self._waiting_since is None:
+            self._last_log = self.engine.node.log
+        self._waiting_since = None
         self.engine = None
         self.stop()
         self.disk.crash(self.random.randrange(writing + 1) if kept is None else kept)
@@ -305,9 +423,11 @@ class SimServer(Process):
         """Crash and wipe the disk. The next start creates a new server at the same address."""
         self.crash(0)
         self.disk.wipe()
-        self._snapshots.discard()
+        self._snapshots.wipe()
+        self._spoiled_by = self._store_spoiled_by = ()
         self._store, self._last_log, self.broken, self.keys = None, None, "", []
         self._rolled_back = False
+        self._applied_mark = 0
         self.node_id = NodeId(0)
 
     def _restart_empty(self) -> None:
@@ -321,9 +441,28 @@ class SimServer(Process):
         self.lose_disk()
         self.start()
 
+    def _wait_to_rejoin(self, engine: Engine, since: int) -> bool:
+        """Check a server that has lost its journal. Return whether it has started over."""
+        node = engine.consensus
+        if node.log.last_index or node.promised != NO_BALLOT or engine.maintenance.fetch.source:
+            raise SafetyViolation(f"{self.name} takes part although it has lost its journal")
+        reason = engine.reset_reason(self.now)
+        if reason is None:
+            return False
+        if self.world.history.quorum_led_us <= since:
+            raise SafetyViolation(
+                f"{self.name} discards its data although no leader has had a quorum without it"
+            )
+        self.world.note(self.name, "archives its data and rejoins as a new server")
+        self.lose_disk()
+        self.start(joins=reason.successor)
+        return True
+
     def voter_sets(self) -> list[tuple[NodeId, ...]]:
         """Return the voter sets that this server may consider active, now or after a restart."""
-        log = self._last_log if self.engine is None else self.engine.node.log
+        log = self._last_log
+        if self.engine is not None and self._waiting_since is None:
+            log = self.engine.node.log
         if log is None:
             return []
         floor = 0 if self._store is None else self._store.head.voters_index
@@ -347,6 +486,8 @@ class SimServer(Process):
         self.node_id, self._rolled_back = of.node_id, True
         self.disk.copy(of.disk)
         self._store, self.keys = of._store, of.keys
+        self._spoiled_by = self._store_spoiled_by = of._store_spoiled_by
+        self._applied_mark = of._applied_mark
 
     def roll_back(self, copy: SimServer) -> None:
         """Roll this stopped server's data back to an earlier copy."""
@@ -378,7 +519,7 @@ class SimServer(Process):
         with suppress(StoreDamaged):
             if isinstance(machine, WatchedMachine) and machine.spoil(how):
                 self.world.note(self.name, f"has a damaged store ({how})")
-                self._spoiled = machine
+                self._spoiled_by += (how,)
                 return True
         return False
 
@@ -388,17 +529,44 @@ class SimServer(Process):
         self.start()
 
     @property
+    def is_spoiled(self) -> bool:
+        """Whether a fault has damaged the store, even if the server has not noticed that yet."""
+        return bool(self._spoiled_by)
+
+    @property
+    def has_diverged(self) -> bool:
+        return "diverge" in self._spoiled_by
+
+    @property
+    def can_be_compared(self) -> bool:
+        """Whether the server has a store that follows the log."""
+        engine = self.engine
+        if engine is None or not engine.node.has_store or engine.node.needs_snapshot:
+            return False
+        return engine.maintenance.fetch.source is None or engine.node.is_repairing
+
+    @property
+    def snapshots_passed(self) -> int:
+        return self._snapshots.passed
+
     def needs_repair(self) -> bool:
-        """Whether the store is bad, even if the server has not noticed that yet."""
+        """Return whether the store is bad or in doubt. Forget damage that no longer exists."""
         engine = self.engine
         if engine is None or engine.node.withdrawn or engine.node.is_suspect:
             return True
+        if not self.is_spoiled:
+            return False
+        if engine.repair.damage or engine.machine.damage or self._jobs:
+            return True
+        assert isinstance(engine.machine, StateMachine)
         with suppress(StoreDamaged):  # Later writes may have overwritten the damage.
-            return engine.machine is self._spoiled and bool(self._spoiled.problems())
-        return True
+            if not engine.machine.problems():
+                self._spoiled_by = ()
+        return self.is_spoiled
 
     def _keep(self, store: Snapshot) -> None:
         self._store = store
+        self._store_spoiled_by = self._spoiled_by
 
     def _open_copy(self, data: bytes, head: SnapshotHead) -> StateMachine:
         limits = self.world.config.limits
@@ -410,24 +578,35 @@ class SimServer(Process):
             return self._watch(WatchedMachine(":memory:", self.world.config.limits))
         return self._open_copy(store.read(0, store.head.size_bytes), store.head)
 
-    def _install(self, head: SnapshotHead) -> None:
-        engine, snapshots = self.engine, self._snapshots
+    def _check_snapshot(self, head: SnapshotHead) -> None:
+        """Finish the check of a received snapshot, and install the snapshot if it has passed."""
+        engine = self.engine
         if engine is None:
             return
-        self._installing = False
         try:
-            snapshots.verify(head)
+            self._snapshots.verify(head)
         except StorageError as problem:
             self.world.note(self.name, f"discards a snapshot: {problem}")
-            snapshots.discard()
+            self._snapshots.discard()
             engine.snapshot_rejected(problem, self.now)
+            self._installing = False
+            self.wake(self.world.now)
         else:
-            from_log = self.world.plan.shared_log
-            if replace_store(engine, snapshots, head, self.now, from_log=from_log):
-                self.world.history.on_installed(self.name, head.position)
-                self.world.note(self.name, f"installs a snapshot at entry {head.position.index}")
-                assert isinstance(engine.machine, StateMachine)
-                self._store = engine.machine.snapshot_writer(Path())()
+            self._install(engine, head)
+
+    def _install(self, engine: Engine, head: SnapshotHead) -> None:
+        engine.installing_snapshot = self._jobs > 0
+        if self._jobs:
+            self.after(self.world.timing.tick_us, self._install, engine, head)
+            return
+        self._installing = False
+        from_log = self.world.plan.shared_log
+        if replace_store(engine, self._snapshots, head, self.now, from_log=from_log):
+            self.world.history.on_installed(self.name, head.position)
+            self.world.note(self.name, f"installs a snapshot at entry {head.position.index}")
+            assert isinstance(engine.machine, StateMachine)
+            self._spoiled_by = ()
+            self._keep(engine.machine.snapshot_writer(Path())())
         self.wake(self.world.now)
 
     def change_vote(self, server: NodeId, *, votes: bool) -> None:
@@ -516,6 +695,12 @@ class SimServer(Process):
             # Like the real driver, log the storage error and stop.
             self.world.note(self.name, f"stops: {problem}")
             self.crash(0)
+            if isinstance(problem, CorruptLog):
+                self.world.after(RESTART_US, self._restart_after_damage)
+
+    def _restart_after_damage(self) -> None:
+        if not self.alive and not self.broken:
+            self.start()
 
     def _run_identity_check(self, check: IdentityCheck, now: int) -> None:
         arrived, self.inbox = self.inbox, []
@@ -559,10 +744,12 @@ class SimServer(Process):
             return
         if engine.peers.duplicates.displaced is not None:
             raise engine.peers.duplicates.displaced
+        if self._waiting_since is not None and self._wait_to_rejoin(engine, self._waiting_since):
+            return
         if engine.node.outdated:
             self._restart_empty()
             return
-        if engine.repair.damage and self._spoiled is None:
+        if engine.repair.damage and not self.is_spoiled:
             raise SafetyViolation(f"{self.name} gave up an intact store: {engine.repair.damage}")
         self._check(engine, now)
         self._due = engine.deadline()
@@ -591,22 +778,30 @@ class SimServer(Process):
             assert turn.write is not None
             self._crash_after = turn.write.write_id, trap.down_us
         for job in turn.jobs:
-            try:
-                result = job.run()
-            except StorageError:
-                job.fail()
-            else:
-                lasts = self.random.randrange(10, 2_000)
-                self.after(lasts, self._finish, job, result)
+            self._run_job(job)
         if turn.snapshot is not None and not self._installing:
             self._installing = True
-            lasts = self.random.randrange(10, 5_000)
-            self.after(lasts, self._install, turn.snapshot)
+            lasts = self.random.randrange(10, 5_000) + world.plan.check_us
+            self.after(lasts, self._check_snapshot, turn.snapshot)
         for peer, address in turn.probes:
             if world.refuses_connection(address):
                 self.after(400, self._refused, peer)
 
+    def _run_job(self, job: BackgroundJob) -> None:
+        checks_before = self._snapshots.own_checks
+        try:
+            result = job.run()
+        except StorageError:
+            job.fail()
+            return
+        lasts = self.random.randrange(10, 2_000)
+        if self._snapshots.own_checks > checks_before:
+            lasts += self.world.plan.check_us
+        self._jobs += 1
+        self.after(lasts, self._finish, job, result)
+
     def _finish(self, job: BackgroundJob, result: Any) -> None:
+        self._jobs -= 1
         job.finish(result, self.now)
         self.wake(self.world.now)
 
@@ -681,6 +876,8 @@ class SimServer(Process):
         role = node.role
         if isinstance(role, Leader):
             self.world.history.on_leader(self.node_id, self.boot, role.ballot)
+            if node.serving and is_quorum(node.sets, self.world.history.running_ids()):
+                self.world.history.quorum_led_us = self.world.now
             stalled_us = node.durability.oldest_write_us(now)
             if stalled_us > node.dead_disk_us + STALL_GRACE_US:
                 raise SafetyViolation(

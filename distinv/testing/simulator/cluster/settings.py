@@ -42,6 +42,11 @@ PROGRESS_US = 20_000_000
 This includes up to 10 s for calls that were already in progress.
 """
 EVENTS_MAX = 200_000
+EVENTS_PER_CHECK_MS = 20
+"""Additional events that are allowed for each millisecond that a snapshot check lasts."""
+RECOVERY_CHECKS = 10
+"""Number of consecutive snapshot checks that a recovery may take, on senders and receivers."""
+IDLE_US = config.Timing().link_idle_us
 TIGHT = {
     "append_window_entries": 3,
     "pull_bytes": 400,
@@ -155,6 +160,14 @@ class PlanSettings(ABC):
     """The processes that talk over connections, as with TCP: "none", "clients" or "all"."""
     expected: int = 0
     """The `expect` setting of all servers, or 0 for a value that leaves no surplus servers."""
+    check_us: int = 0
+    """Additional time that every check of a snapshot takes, as if the history were large."""
+    idle_us: int = IDLE_US
+    """The servers' `link_idle_us`. Lowering it makes a check that outlasts it cheap to simulate."""
+    misread: float = 0.0
+    """Fraction of the received snapshots whose check fails because of a transient read error."""
+    setbacks: int = 0
+    """Number of times that a minority is hit again after the cluster has fully recovered."""
 
     @property
     @abstractmethod
@@ -170,6 +183,16 @@ class PlanSettings(ABC):
     def progress_us(self) -> int:
         """Time within which a cluster must finish its work once it has recovered."""
         return self.timeout_factor * PROGRESS_US
+
+    @property
+    def recovery_us(self) -> int:
+        """Time within which a cluster must return to full strength."""
+        return self.progress_us + RECOVERY_CHECKS * self.check_us
+
+    @property
+    def tests_recovery(self) -> bool:
+        """Whether the run has one of the faults that only a repair or a snapshot can overcome."""
+        return self.has_damage or self.check_us > 0 or self.misread > 0
 
     @property
     def timeout_factor(self) -> int:
@@ -198,8 +221,10 @@ class PlanSettings(ABC):
         limits = evolve(base.limits, log_keep_entries=self.keep, snapshot_chunk_bytes=8_000)
         if self.shared_log:
             limits = evolve(limits, snapshot_chunk_bytes=40_000, log_growth_percent=0)
-        if self.has_damage:
+        if self.tests_recovery:
             timing = evolve(timing, **REPAIR_TIMING)
+        beacon_us = timing.beacon_us * self.idle_us // IDLE_US
+        timing = evolve(timing, link_idle_us=self.idle_us, beacon_us=beacon_us)
         if self.tight:
             limits = evolve(limits, **TIGHT)
         if self.archiving:

@@ -17,7 +17,7 @@ from typing import Any
 
 from distinv.core.events import LogEvent
 from distinv.entry import SnapshotHead
-from distinv.errors import LogLost, LogUnavailable
+from distinv.errors import LogLost, LogUnavailable, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.server.backend import Backend
 from distinv.server.engine import Engine, Turn
@@ -154,13 +154,27 @@ class RelayServer(SimServer):
         await _suspend(partial(self.world.after, duration_us))
 
     async def copy_store(self) -> SnapshotSource:
-        assert self.engine is not None
-        assert isinstance(self.engine.machine, StateMachine)
-        return self._snapshots.maker(self.engine.machine, verify=self._spoiled is not None)()
+        engine = self.engine
+        assert engine is not None
+        assert isinstance(engine.machine, StateMachine)
+        self._jobs += 1
+        try:
+            copy = self._snapshots.maker(engine.machine, verify=True)()
+        except StoreDamaged as damage:
+            engine.repair.on_damage(damage)
+            self._jobs -= 1
+            raise
+        if self.world.plan.check_us:
+            await self.sleep(self.world.plan.check_us)
+        self._jobs -= 1
+        return copy
 
     async def install(self, head: SnapshotHead) -> None:
-        await self.sleep(self.random.randrange(5_000))
-        self._install(head)
+        await self.sleep(self.random.randrange(5_000) + self.world.plan.check_us)
+        self._installing = True
+        self._check_snapshot(head)
+        while self._installing:
+            await self.sleep(self.world.timing.tick_us)
 
 
 class _SharedLogBudget(FaultBudget):
@@ -174,9 +188,6 @@ class _SharedLogBudget(FaultBudget):
 
     def choose_quorum(self) -> list[SimServer]:
         servers = [self._servers[each] for each in self._plan.quorum if each < len(self._servers)]
-        for server in servers:
-            if server.disk.rotten:
-                server.lose_disk()
         return servers if self._plan.heal_all else servers[:1]
 
 

@@ -21,7 +21,12 @@ from attrs import define, frozen
 from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.testing.simulator.checks.history import History
-from distinv.testing.simulator.cluster.settings import EVENTS_MAX, PlanSettings
+from distinv.testing.simulator.cluster.settings import (
+    EVENTS_MAX,
+    EVENTS_PER_CHECK_MS,
+    MS,
+    PlanSettings,
+)
 from distinv.testing.virtual_network import BROADCAST, EventQueue
 from distinv.transport.api import Address
 from distinv.wire.keyring import seal_for
@@ -186,6 +191,8 @@ class World(EventQueue):
         self.turns = 0
         self.arrivals = 0
         self.healed = False
+        self._events_before = 0
+        """Number of events that do not count toward the limit of `check_spinning`."""
         self._processes: dict[Address, Process] = {}
         self._moved: dict[str, str] = {}
         """Maps each IP address that was reassigned during the run to the host that now has it."""
@@ -260,9 +267,14 @@ class World(EventQueue):
         self.now = max(self.now, time)
         return done()
 
+    def restart_event_limit(self) -> None:
+        self._events_before = self.events
+
     def check_spinning(self) -> None:
-        most = EVENTS_MAX * self.plan.timeout_factor
-        if self.events > most:
+        most = (
+            EVENTS_MAX * self.plan.timeout_factor + EVENTS_PER_CHECK_MS * self.plan.check_us // MS
+        )
+        if self.events - self._events_before > most:
             raise Spinning(f"livelock: more than {most} events")
 
     # --- network ------------------------------------------------------------------------------

@@ -43,6 +43,9 @@ _SIMPLEST: dict[str, tuple[object, ...]] = {
     "starts_us": (1_000,),
     "payload_bytes": (1_200,),
     "heal_all": (True,),
+    "setbacks": (0, 1),
+    "misread": (0.0,),
+    "check_us": (0,),
 }
 
 

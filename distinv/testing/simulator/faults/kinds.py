@@ -438,6 +438,27 @@ class Rot(Fault):
 
 
 @frozen
+class LoseWrite(Fault):
+    """A server crashes, and its last synced write becomes unreadable. It counts as a `Rot`."""
+
+    target: str
+    down_us: int
+
+    def __str__(self) -> str:
+        return f"{self.target} loses its last write and is down for {_ms(self.down_us)}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        struck = False
+        for server in cluster.servers_at(self.target):
+            if server.disk.last_index and cluster.budget.may_lose(server, rots=True):
+                cluster.crash(server, self.down_us)
+                server.disk.destroy_last_write()
+                cluster.world.note(server.name, "loses the last write to its journal")
+                struck = True
+        return struck
+
+
+@frozen
 class Damage(Fault):
     """A server's store goes bad. `how` is a key of `DAMAGES`, or "diverge"."""
 
