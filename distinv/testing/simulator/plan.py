@@ -258,7 +258,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
 
 def _with_setbacks(random: Random, plan: Plan) -> Plan:
     """In some plans, make servers need snapshots repeatedly, with read errors and slow checks."""
-    if not 3 <= plan.servers <= 5 or random.random() >= 0.16:
+    if not 3 <= plan.servers <= 5 or random.random() >= 0.14:
         return plan
     plan = evolve(
         plan,

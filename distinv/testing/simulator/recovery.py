@@ -1,7 +1,7 @@
 """Checks that a cluster returns to full strength without an operator, while the shop keeps selling.
 
-A cluster is at *full strength* if every server has caught up and serves from an intact store, and
-as many servers vote as possible. A *setback* is a fault that hits a minority of such a cluster.
+A cluster is at *full strength* if every server has caught up and has an intact store and journal,
+and as many servers vote as possible. A *setback* is a fault that hits a minority of such a cluster.
 """
 
 from __future__ import annotations
@@ -101,6 +101,8 @@ class Recovery:
             committed = len(world.history.hashes) - 1
             self._let_pass(_POLL_US * self._plan.timeout_factor)
             for server, before in zip(servers, passed_before):
+                if server.broken:
+                    self._cluster.start_or_replace(server)
                 if server.snapshots_passed - before > SNAPSHOTS_MAX:
                     raise Overdue(
                         f"{server.name} has needed more than {SNAPSHOTS_MAX} snapshots to recover"
@@ -129,6 +131,8 @@ class Recovery:
         for server in cluster.quorum:
             if server.needs_repair():
                 return f"{server.name} has not repaired its store"
+            if server.disk.has_corrupted_entries:
+                return f"{server.name} still has damage in its journal"
         for client in cluster.clients:
             if client.has_final_calls:
                 return f"{client.name} is waiting for a response"
@@ -154,19 +158,20 @@ class Recovery:
         return [each for each in servers if all(each.node_id in ids for ids in sets)]
 
     def _break_tie(self) -> bool:
-        """Act as the operator if only two current stores exist, and both report that they differ.
+        """Act as the operator if the current stores differ, and the intact ones are no majority.
 
-        No server can know which of the two is right. Return whether there was such a tie.
+        No server can know which of them are right. Return whether there was such a tie.
         """
         cluster = self._cluster
         current = [each for each in cluster.quorum if each.can_be_compared]
         wrong = [each for each in current if each.has_diverged]
-        if len(current) != 2 or len(wrong) != 1:
+        if len(current) != 2 * len(wrong) or not wrong:
             return False
         if not all(each.engine and each.engine.node.is_suspect for each in current):
             return False
-        self._world.note(wrong[0].name, "has its store discarded by the operator")
-        wrong[0].discard_store()
+        for server in wrong:
+            self._world.note(server.name, "has its store discarded by the operator")
+            server.discard_store()
         # During the tie, no other server could take over from a store that is also damaged.
         for client in cluster.clients:
             client.retry_after_repair()

@@ -147,6 +147,10 @@ class Disk:
             return Scrubbed(_SCRUBBED_BYTES)
         return Scrubbed(_SCRUBBED_BYTES, "an entry does not match its hash.", corrupted[-1])
 
+    @property
+    def has_corrupted_entries(self) -> bool:
+        return self.rotten and bool(self._corrupted_indexes())
+
     def _corrupted_indexes(self) -> list[int]:
         contents = self._storage.contents()
         previous = position_of(contents.base)

@@ -188,6 +188,7 @@ class FaultBudget:
         sets = self.sets()
         ids = {server.node_id for server in self._servers}
         lost_ids = {voter for voters in sets for voter in voters} - ids
+        lost_ids.update(self._rotten())  # These servers may return under new ids.
         most = odd_voters(len(self._servers) + len(lost_ids), self._limits.voters_max)
         fewest = min([self._left_after_removals(voters) for voters in sets], default=0)
         broken = most - majority(most)

@@ -102,4 +102,4 @@ def _write_once_more(cluster: LogCluster, witness: RelayServer, timeout_us: int)
 def _restart(cluster: LogCluster, server: SimServer) -> None:
     if server.alive:
         server.crash()
-        cluster.start(server)
+        cluster.start_or_replace(server)
