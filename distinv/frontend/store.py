@@ -169,6 +169,8 @@ class StoreBackend(Backend):
         """Condition variable that wakes up watches. Other calls acquire `_lock` directly, which is
         faster.
         """
+        self._copying = RLock()
+        """Held while a backup reads the file. Closing meanwhile would leave the `-wal` file."""
         self._process = os.getpid()
         self._session: int | None = None
 
@@ -176,7 +178,7 @@ class StoreBackend(Backend):
         if self._is_forked_child:
             self.machine.abandon()
             return
-        with self._lock:
+        with self._copying, self._lock:
             self.machine.close()
 
     def _checked_lock(self) -> RLock:
@@ -247,7 +249,8 @@ class StoreBackend(Backend):
             if self.machine.path == MEMORY:
                 self.machine.copy_to(path)
                 return
-        self.machine.copy_to(path)  # A large file takes long, and sales must not wait for it.
+        with self._copying:
+            self.machine.copy_to(path)  # A large file takes long, and sales must not wait for it.
 
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         prepared = query_builders.resolve(key)

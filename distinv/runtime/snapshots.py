@@ -195,7 +195,7 @@ class FileSnapshots:
             snapshot = write()
             try:
                 if verify:
-                    verify_snapshot(path, snapshot.head)
+                    verify_snapshot(path, snapshot.head, replay=True)
             except StorageError:
                 snapshot.close()
                 raise

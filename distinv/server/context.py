@@ -76,7 +76,7 @@ class Stores(SnapshotSink, Protocol):
     def maker(self, machine: Any, *, verify: bool = False) -> Callable[[], SnapshotSource]:
         """Return a function that copies the store. Only that function runs in a worker thread.
 
-        With `verify`, the copy is checked as a receiver would check it.
+        With `verify`, the copy must pass the checks of `distinv verify`.
         """
         ...
 

@@ -12,6 +12,7 @@ from cluster_kit import MemoryCluster, eventually, running, with_timing
 from distinv.config import SECOND
 from distinv.errors import CorruptLog, StorageError
 from distinv.runtime import driver
+from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog.memory import MemoryLogService
@@ -187,3 +188,5 @@ async def test_sole_server_does_not_start_without_a_sale_that_it_has_applied(tmp
         (directory / "journal" / name).write_bytes(data)
     with pytest.raises(CorruptLog, match=r"part of the journal is missing.*distinv salvage"):
         await cluster.server(0).__aenter__()
+    with pytest.raises(CorruptLog, match="has applied log entry"):
+        recover(directory)

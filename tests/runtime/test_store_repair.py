@@ -268,3 +268,13 @@ async def test_real_damage_stays_marked_although_nobody_can_repair_it(tmp_path, 
         await anyio.sleep(15)
         assert server.status().store_problem
         assert "passed a full check" not in caplog.text
+
+
+async def test_wrong_store_with_valid_checksums_is_not_saved_in_a_shared_log(tmp_path):
+    cluster = short_log(tmp_path, shared=True)
+    async with running(cluster.server(1)) as (server,), cluster.client() as client:
+        await stock(client, server)
+        server._engine.machine._tables.level("MUG", "main").on_hand += 64
+        await client.receive({"MUG": 1})
+        with pytest.raises(StoreDamaged, match="inconsistent"):
+            await server._driver.copy_store()

@@ -220,24 +220,25 @@ def _measure(path: Path) -> tuple[int, bytes]:
 # --- verifying and installing -------------------------------------------------------------------
 
 
-def verify_snapshot(incoming: Path, head: SnapshotHead) -> None:
+def verify_snapshot(incoming: Path, head: SnapshotHead, *, replay: bool = False) -> None:
     """Raise StorageError unless the file `incoming` is intact and matches `head`.
 
     The error is StoreDamaged only if the file arrived intact, and its contents are damaged. This
-    reads the whole file, so call it in a worker thread. The store may remain in use.
+    reads the whole file, so call it in a worker thread. The store may remain in use. With `replay`,
+    the history is replayed even if all rows have checksums.
     """
     _check_hash_of_file(incoming, head, _CHUNK_BYTES)
     try:
         sync_file(incoming)
     except OSError as error:
         raise StorageError(f"the snapshot {incoming} cannot be installed: {error}") from error
-    damage = _find_damage(incoming, head)
+    damage = _find_damage(incoming, head, replay=replay)
     if damage is None:
         return
     # SQLite reports some failed reads as corruption. Real damage is the same on every reading, and
     # reading each page directly, as SQLite does, reveals a disk that keeps failing.
     _check_hash_of_file(incoming, head, _PAGE_BYTES)
-    repeated = _find_damage(incoming, head)
+    repeated = _find_damage(incoming, head, replay=replay)
     if repeated is None:
         return
     _check_hash_of_file(incoming, head, _PAGE_BYTES)
@@ -259,11 +260,11 @@ def _check_hash_of_file(path: Path, head: SnapshotHead, read_bytes: int) -> None
     _check_size_and_hash(size_bytes, digest.digest(), head)
 
 
-def _find_damage(path: Path, head: SnapshotHead) -> StoreDamaged | None:
+def _find_damage(path: Path, head: SnapshotHead, *, replay: bool) -> StoreDamaged | None:
     """Check a file on a new connection. Raises StorageError for any fault other than damage."""
     try:
         with closing(open_reader(str(path), immutable=True)) as database:
-            _check(database, head)
+            _check(database, head, replay=replay)
     except StoreDamaged as damage:
         return damage
     except OSError as error:
@@ -356,7 +357,7 @@ def _check_size_and_hash(size_bytes: int, digest: bytes, head: SnapshotHead) -> 
         raise StorageError("the snapshot was damaged in transit: its hash does not match")
 
 
-def _check(database: Database, head: SnapshotHead) -> None:
+def _check(database: Database, head: SnapshotHead, *, replay: bool = False) -> None:
     try:
         check_copy(database, "the snapshot")
         state = read_state(database)
@@ -365,7 +366,7 @@ def _check(database: Database, head: SnapshotHead) -> None:
                 f"the snapshot (entry {state.index}) does not match its header (entry "
                 f"{head.position.index}): the log position, time or voters differ"
             )
-        find_problems = quick_problems if database.has_checksums else problems
+        find_problems = problems if replay or not database.has_checksums else quick_problems
         problem = next(find_problems(database), None)
         if problem is not None:
             raise StoreDamaged(f"the snapshot is inconsistent: {problem}")

@@ -24,6 +24,7 @@ from distinv.entry import ORIGIN, EntryKind, Position, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
+from distinv.runtime.applied import applied_index
 from distinv.runtime.keyring_file import KEYRING_FILE
 from distinv.runtime.maintenance.copies import copy_at_rest
 from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
@@ -215,6 +216,12 @@ def _tail_after(data_dir: Path, position: Position) -> Tail:
         raise StorageError(
             f"{data_dir}: the store is at log entry {position.index}, but the journal ends at "
             f"{tail.end}, so part of the journal is missing. {_advice(data_dir)}"
+        )
+    last_index = position.index + len(tail.entries)
+    if last_index < (applied := applied_index(data_dir)):
+        raise CorruptLog(
+            f"{data_dir}: the server has applied log entry {applied}, but the journal ends at "
+            f"{last_index}. Recover from another server if you can. {_advice(data_dir)}"
         )
     return tail
 
