@@ -120,6 +120,24 @@ def test_relay_delays_second_snapshot_until_the_first_is_journaled(
     wait(run, lambda: begin.call_count > 1)
 
 
+def test_restarted_server_keeps_a_received_snapshot_until_there_is_a_leader() -> None:
+    """Only a leader makes the restored commit index usable, so the snapshot must wait for one."""
+    run = running(5, misread=0.01, payload_bytes=32_000)  # Read errors shorten the repair timers.
+    (damaged,) = run.servers_at("leader")
+    _, *stopped = [each for each in run.servers if each is not damaged]
+    applied = damaged.applied
+    assert damaged.damage("diverge")
+    for server in (damaged, *stopped):
+        server.crash()
+    damaged._applied_mark = applied
+    damaged.discard_store()
+    let_pass(run, 1_500 * MS)
+    for server in stopped:
+        server.start()
+    wait(run, lambda: not damaged.is_spoiled)
+    assert damaged.snapshots_passed == 1
+
+
 # --- fault budget ---------------------------------------------------------------------------------
 
 

@@ -231,6 +231,11 @@ class Maintenance:
         head, node = self.fetch.complete, self._node
         if head is not None and node.is_repairing and not node.voters:
             return head if head.position.index <= node.durability.durable_index else None
+        if head is not None and node.is_repairing:
+            # After a restart, the committed entries become usable only once there is a leader.
+            usable_index = max(node.applied, node.commit_emitted)
+            if usable_index < head.position.index <= node.commit:
+                return None
         if node.has_store and not node.is_repairing and node.applied < node.commit:
             return None  # The snapshot will be compared with all that this server has committed.
         return head
