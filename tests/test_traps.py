@@ -97,7 +97,17 @@ TRAPS: dict[str, tuple[str, ...]] = {
     'a corrupt entry treated as "never received"': (
         "storage/test_journal_torn.py::test_any_flipped_bit_is_detected",
         "storage/test_journal_torn.py::test_corrupt_journal_is_rejected_and_left_unchanged",
-        "runtime/test_startup.py::test_corrupt_journal_entry_prevents_startup",
+        "storage/test_remains.py::test_server_keeps_its_id_only_with_its_true_promise_and_log",
+        "runtime/test_damaged_journal.py::test_server_that_may_have_lost_a_promise_waits_for_a_majority",
+    ),
+    "the log is compacted under a server that is installing a snapshot": (
+        "server/test_retention.py::test_joiner_needs_one_snapshot_however_long_its_check_takes",
+        "bug log-not-held",
+        "bug log-trimmed-early",
+    ),
+    "a server with a bad disk blames the others": (
+        "server/test_repair.py::test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged",
+        "bug rejection-believed",
     ),
     "a data directory is copied, and two processes have one id": (
         "server/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",

@@ -108,9 +108,9 @@ class ConnectionProblems:
             return HistoryMismatch(
                 f"{cluster} has a different id than the cluster that this client was using, whose "
                 "servers do not answer. It was moved to another log, restored from a backup, "
-                "recovered or created separately. If that was intended, restart this client. A "
-                "move loses nothing if its backup was taken after the last change. Otherwise, "
-                "check the orders confirmed since the backup."
+                f"recovered or created separately.{self._foreign} If that was intended, restart "
+                "this client. A move loses nothing if its backup was taken after the last change. "
+                "Otherwise, check the orders confirmed since the backup."
             )
         return HistoryMismatch(
             f"{cluster} lacks changes that this client has seen. It was restored from a backup, or "

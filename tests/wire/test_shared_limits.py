@@ -100,8 +100,8 @@ def test_given_limits_tell_an_omitted_limit_from_its_default(copied) -> None:
 
 def test_changed_limits_keep_the_others_and_omit_defaults() -> None:
     stored = encode_limits(Limits(keys_max=5, counts_max=7))
-    after = changed(stored, named_limits({"counts_max": 1_000, "sku_chars": math.inf}))
-    assert after == encode_limits(Limits(keys_max=5, sku_chars=math.inf))
+    after = changed(stored, named_limits({"counts_max": 1_000, "locations_max": math.inf}))
+    assert after == encode_limits(Limits(keys_max=5, locations_max=math.inf))
     assert with_shared_limits(Limits(counts_max=7), after).counts_max == 1_000
 
 

@@ -19,6 +19,7 @@ A server that has just stopped counts as running until the leader misses it, aft
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import cast
 
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
@@ -32,13 +33,14 @@ _SERVERS_MIN = 3
 """The smallest cluster that can survive the loss of a server."""
 
 
-def membership_problem(node: Sequencer, server_list: ServerList, *, is_fetching: bool) -> str:
+def membership_problem(sequencer: Sequencer, server_list: ServerList, *, is_fetching: bool) -> str:
     """Return why this server must hold back an operator, or "" if it need not.
 
     `is_fetching` says whether the server is receiving or checking a snapshot.
     """
-    if not isinstance(node, Replica):
+    if not sequencer.owns_log:
         return ""  # A shared log has no voters.
+    node = cast("Replica", sequencer)
     if is_fetching and not node.is_repairing:  # A repair is reported as `Tick.withdrawn`.
         return "the server is fetching a snapshot"
     if _may_need_snapshot(node):
