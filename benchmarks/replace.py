@@ -13,6 +13,7 @@ import shutil
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
+from statistics import quantiles
 from tempfile import TemporaryDirectory
 from time import perf_counter
 from typing import Any
@@ -146,6 +147,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             "servers": replaced,
             "calls": len(load.took_s),
             "calls_per_s": round(len(load.took_s) / loaded_s),
+            "call_p99_ms": round(1_000 * quantiles(load.took_s, n=100)[-1]),
             "call_max_ms": round(1_000 * max(load.took_s)),
             "failed": load.failed[:10],
             "failed_count": len(load.failed),
@@ -181,8 +183,9 @@ def show(found: dict[str, Any]) -> None:
     stock = "exact" if data["is_stock_exact"] else "DIFFERENT FROM THE ORDERS SENT"
     digests = "equal" if len(data["state_digests"]) == 1 else "DIFFERENT"
     print(
-        f"{data['failed_count']} of {data['calls']:,} calls failed, and the longest took "
-        f"{data['call_max_ms']:,} ms; the stock is {stock}, and the digests are {digests}"
+        f"{data['failed_count']} of {data['calls']:,} calls failed, 99% took at most "
+        f"{data['call_p99_ms']:,} ms, and the longest {data['call_max_ms']:,} ms; "
+        f"the stock is {stock}, and the digests are {digests}"
     )
     for line in data["failed"]:
         print(f"  FAILED: {line}")
