@@ -29,7 +29,7 @@ from distinv.storage.lock import LOCK_FILE, locked
 _BEGUN = re.compile(r"(dissolv|outdat)ing-([0-9a-f]{16})")
 _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
 CONTRADICTED = "contradicted-"
-"""Prefix of the stores that `kept_stores.py` keeps for good. They never move into an archive."""
+"""Prefix of the stores that `kept_stores.py` keeps. They never move into an archive."""
 _SUCCESSOR = "successor"
 _JOURNAL_PROBLEM = "journal-problem"
 

@@ -84,17 +84,21 @@ class Recovery:
 
     def wait_for_full_strength(self) -> None:
         """Run until the cluster is at full strength. Raises Overdue."""
-        weakness = self._wait()
+        weakness = self._wait(self._plan.recovery_us)
         if weakness and self._break_tie():
-            weakness = self._wait()
+            weakness = self._wait(self._plan.recovery_us)
+        if weakness and weakness == self._missing_votes():
+            # A leader that has not seen a replacement join empty first gives the old id this long
+            # to return (`Leader.is_replaced`).
+            weakness = self._wait(self._world.timing.link_idle_us)
         if weakness:
             raise Overdue(f"the cluster has not returned to full strength: {weakness}")
 
-    def _wait(self) -> str:
+    def _wait(self, timeout_us: int) -> str:
         """Run until full strength or a timeout, and return the remaining weakness or ""."""
         world, servers = self._world, self._cluster.quorum
         passed_before = [server.snapshots_passed for server in servers]
-        until = world.now + self._plan.recovery_us
+        until = world.now + timeout_us
         world.restart_event_limit()
         committed = len(world.history.hashes) - 1
         while (weakness := self._weakness(committed)) and world.now < until:
@@ -136,11 +140,11 @@ class Recovery:
         for client in cluster.clients:
             if client.has_final_calls:
                 return f"{client.name} is waiting for a response"
-        if self._plan.shared_log:
-            return ""
         return self._missing_votes()
 
     def _missing_votes(self) -> str:
+        if self._plan.shared_log:
+            return ""
         cluster = self._cluster
         eligible = [each for each in cluster.quorum if not cluster.budget.was_demoted(each)]
         wanted = odd_voters(max(1, len(eligible)), self._world.config.limits.voters_max)
