@@ -22,6 +22,8 @@ SNAPSHOTS_MAX = 3
 The first may have been outdated when the faults ended, and the second may precede a repair.
 """
 _POLL_US = 50 * MS
+_LAG_SYNCS = 6
+"""Two writes, each of which takes up to three times the nominal time."""
 _CALL_INTERVALS_US = (10 * MS, 40 * MS, 40 * MS, 40 * MS)
 """Mean intervals between the calls of all clients, one of which is chosen per run."""
 _CALLS_PER_CHECK = 100
@@ -101,8 +103,12 @@ class Recovery:
         until = world.now + timeout_us
         world.restart_event_limit()
         committed = len(world.history.hashes) - 1
+        committed_at = world.now
         while (weakness := self._weakness(committed)) and world.now < until:
-            committed = len(world.history.hashes) - 1
+            # A healthy server lags by the entries that its disk is still writing.
+            if world.now - committed_at >= _LAG_SYNCS * self._plan.sync_us:
+                committed = len(world.history.hashes) - 1
+                committed_at = world.now
             self._let_pass(_POLL_US * self._plan.timeout_factor)
             for server, before in zip(servers, passed_before):
                 if server.broken:

@@ -160,13 +160,14 @@ class RelayServer(SimServer):
         self._jobs += 1
         try:
             copy = self._snapshots.maker(engine.machine, verify=True)()
+            if self.world.plan.check_us:
+                await self.sleep(self.world.plan.check_us)
         except StoreDamaged as damage:
             engine.repair.on_damage(damage)
-            self._jobs -= 1
             raise
-        if self.world.plan.check_us:
-            await self.sleep(self.world.plan.check_us)
-        self._jobs -= 1
+        finally:
+            if engine is self.engine:  # A crash has forgotten the jobs of the earlier engine.
+                self._jobs -= 1
         return copy
 
     async def install(self, head: SnapshotHead) -> None:
