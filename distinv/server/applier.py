@@ -36,6 +36,8 @@ _DEFERRED_BYTES = 12 << 10
 
 A follower that is applying entries acknowledges no new ones, so a larger bulk would stall commits.
 """
+_ENTRIES_PER_SAMPLE = 64
+"""Interval between samples of the state while the log has no time, because the clocks disagree."""
 _BATCH_BYTES = 4 << 10
 """Size of the entries that are applied without returning to the driver, about a millisecond."""
 
@@ -123,7 +125,10 @@ class Applier:
                 validated=self._is_validated,
             )
             size += len(entry.payload)
-            is_sampled = entry.time_us // interval_us != interval
+            if entry.time_us:
+                is_sampled = entry.time_us // interval_us != interval
+            else:
+                is_sampled = index % _ENTRIES_PER_SAMPLE == 0
             is_full = index >= last or index >= self.commit or size >= _BATCH_BYTES
             if is_full or is_sampled or is_only_copy or not machine.was_routine:
                 break

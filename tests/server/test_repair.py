@@ -65,6 +65,26 @@ def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
     shop.until_repaired(victim)
 
 
+def test_stopped_learner_does_not_keep_a_dispute_open():
+    shop = Shop(4)
+    shop.servers[3].crash()
+    victim = shop.followers[0]
+    diverge(shop, victim)
+    shop.until(lambda: repairs(victim), 10 * SECOND)
+
+
+def test_store_is_repaired_in_a_busy_shop_whose_log_has_no_time(monkeypatch):
+    monkeypatch.setattr("distinv.core.clocks.Clocks.trusted", lambda self, sets: False)
+    shop = Shop()
+    victim = shop.followers[0]
+    assert victim.machine.time_us == 0
+    diverge(shop, victim)
+    for _ in range(140):
+        shop.do(calls.receive({"mug": 1}))
+        shop.run(SECOND // 20)
+    assert repairs(victim) == 1
+
+
 def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
     shop = Shop()
     machines = [each.machine for each in shop.servers]

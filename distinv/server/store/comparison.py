@@ -1,8 +1,9 @@
 """Compare this server's state with the states of the other servers.
 
 A *sample* is the state digest after one log entry. Every server takes a sample at the first entry
-of each interval of log time, and at the last entry when the log is idle. Samples are keyed by the
-entry's hash, so servers with different logs are never compared.
+of each interval of log time, and at the last entry when the log is idle. A log that has no time yet
+is sampled by index. Samples are keyed by the entry's hash, so servers with different logs are never
+compared.
 """
 
 from __future__ import annotations

@@ -142,9 +142,7 @@ class Repair:
         reports = {peer: each for peer, (each, at) in known.items() if now - at < self._silence_us}
         node.damaged = {peer: each.withdrawn for peer, (each, _) in known.items() if each.suspect}
         self._inspect(now)
-        # A disputed store is not copied, so waiting for those that need a copy would deadlock.
-        comparable = 1 + len(others) - sum(each.abstains for each in reports.values())
-        self._judge([*reports.values()], majority=max(2, comparable // 2 + 1))
+        self._judge([*reports.values()], self._majority(others, reports))
         self._respond(others, reports, now)
         has_changed = before != (maintenance.problem, node.withdrawn, node.damaged)
         if has_changed:
@@ -154,6 +152,21 @@ class Repair:
         self.due_at = min(self._report_at, self._scrub_at)
         if node.withdrawn or self._applier.is_paused:
             self.due_at = min(self.due_at, now + self._timing.heartbeat_us)
+
+    def _majority(
+        self, others: dict[NodeId, ServerInfo], reports: dict[NodeId, StoreReport]
+    ) -> int:
+        """Return the number of equal states that outvote another."""
+        comparable = 1
+        for peer, server in others.items():
+            report = reports.get(peer)
+            if report is not None and report.abstains:
+                continue  # A disputed store is not copied, so waiting for it would deadlock.
+            is_gone = report is None and server.role == "unreachable"
+            if is_gone and self._node.voters and not server.votes:
+                continue  # The leader still lists a learner or a former voter that has stopped.
+            comparable += 1
+        return max(2, comparable // 2 + 1)
 
     def _judge(self, reports: list[StoreReport], majority: int) -> None:
         """Give up the store if it is lost, and describe its problem."""
