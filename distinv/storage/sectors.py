@@ -55,9 +55,10 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
     except DamagedError:
         has_corrections = True
         expected_head = encode_file_head(number, len(content), FORMAT_VERSION)
-        if _differing_bits(content[:SECTOR_BYTES], expected_head) > _STRAY_BITS:
+        wrong_bits = _differing_bits(content[:SECTOR_BYTES], expected_head)
+        if wrong_bits > _STRAY_BITS:
             lost.append(0)  # The damage may extend over the first writes, as zeros.
-        if lost or stated_size(content) > len(content):
+        if lost or (wrong_bits > 1 and stated_size(content) > len(content)):
             data += _UNREADABLE * SECTOR_BYTES  # The file may have lost its end.
     last_written = 0
     sector = next_written(data, 1)
