@@ -287,6 +287,16 @@ def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
         assert len(server.logged("checking this server's store")) <= 1
 
 
+def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
+    shop = Shop(4, late=1, keep=2)
+    new = shop.servers[3]
+    new.start()
+    fail_checks(new, 1)
+    shop.until(lambda: new.engine.maintenance.rejected)
+    shop.server_of(new.engine.maintenance.fetch.source).crash()
+    shop.until(lambda: new.machine.seq == 8, 20 * SECOND)
+
+
 def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
     shop = Shop(4, late=1, keep=2, old=3, old_protocol=4)
     *senders, new = shop.servers

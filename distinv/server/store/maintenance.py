@@ -199,9 +199,12 @@ class Maintenance:
         if self.fetch.source is None:
             self._failures.clear()
             self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
-        elif source in self._failures:
+        elif source in self._failures and self._is_running(self.fetch.source):
             source = self.fetch.source
         self.fetch.want(source, self._above, now)
+
+    def _is_running(self, node: NodeId) -> bool:
+        return any(each.node == node and each.role != "unreachable" for each in self._servers())
 
     @property
     def _above(self) -> int:
