@@ -15,6 +15,7 @@ from distinv.wire.shared_limits import (
     Limit,
     changed,
     differences,
+    effective_limits,
     encode_limits,
     given_limits,
     named_limits,
@@ -111,3 +112,18 @@ def test_changed_limits_keep_the_others_and_omit_defaults() -> None:
 def test_named_limits_reject_other_names_and_invalid_values(values) -> None:
     with pytest.raises(ConfigError, match=next(iter(values))):
         named_limits(values)
+
+
+def test_named_limits_refuse_a_raise_that_would_have_no_effect() -> None:
+    default = SharedLimits().note_chars
+    assert named_limits({"note_chars": default})
+    with pytest.raises(ConfigError, match=f"note_chars .* at most {default}, not {default + 1}"):
+        named_limits({"note_chars": default + 1})
+
+
+def test_effective_limits_ignore_a_stored_raise_that_has_no_effect() -> None:
+    defaults = SharedLimits()
+    stored = SharedLimits(
+        note_chars=defaults.note_chars + 1, sku_chars=5, counts_max=defaults.counts_max + 1
+    )
+    assert effective_limits(stored) == asdict(evolve(stored, note_chars=defaults.note_chars))
