@@ -24,7 +24,7 @@ from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing.cluster import MemoryCluster, quick
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.messages import ServerInfo, StatusReply
-from distinv.wire.shared_limits import LimitUse
+from distinv.wire.shared_limits import LimitUse, named_limits
 
 SERVE = ("serve", "--cluster", "shop", "--data", "unused")
 
@@ -124,6 +124,14 @@ async def test_gauges_show_each_limit_that_is_set() -> None:
 # --- raising a limit ------------------------------------------------------------------------------
 
 
+async def majority_heard(shop: MemoryCluster, **limits: int) -> None:
+    """Wait until a beacon has told the leader that a second server has this new limit."""
+    (limit,) = named_limits(limits)
+    leader = await shop.leader()
+    others = leader.cluster._engine.peers.other_limits
+    await shop._until("the leader has heard a beacon", lambda: bool(others.supporters(limit)))
+
+
 @pytest.mark.anyio
 async def test_restarting_each_server_raises_a_full_limit() -> None:
     """Follow "Changing a shared limit" in docs/reference/configuration.md."""
@@ -141,6 +149,7 @@ async def test_restarting_each_server_raises_a_full_limit() -> None:
         for server in (second, last):
             await shop.stop(server)
             await shop.start(server)
+        await majority_heard(shop, keys_max=10)
         await client.receive({"MUG": 1}, idempotency_key="second")
         await shop.converged()
         replies = shop._statuses()
