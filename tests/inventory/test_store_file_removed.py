@@ -63,7 +63,7 @@ def test_commands_fail_if_the_file_was_removed_or_replaced(
             store.receive({"A": 1})
 
 
-SIDE_FILES = ["-wal", "-shm", ".lock"]
+SIDE_FILES = ["-wal", "-shm"]
 READ = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute('PRAGMA user_version')"
 only_on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's file locks")
 
@@ -139,6 +139,61 @@ def test_lost_side_file_refuses_the_next_sale_and_keeps_the_earlier_ones(
     with pytest.raises(StorageError, match=f"store.db{suffix} was removed, moved or replaced"):
         store.ship({"A": 1})
     assert units_after_a_crash(path) == 10
+
+
+def run_on_the_store(path: Path, statement: str) -> subprocess.CompletedProcess[str]:
+    program = f"import distinv, sys; store = distinv.InventoryStore(sys.argv[1]); {statement}"
+    return subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("happens", [remove, replace_with_a_copy])
+def test_store_takes_a_lost_lock_again(
+    happens: Callable[[Path], None], store: InventoryStore, path: Path
+) -> None:
+    happens(Path(f"{path}.lock"))
+    store.ship({"A": 1})
+    assert "is in use" in run_on_the_store(path, "pass").stderr
+    assert units_after_a_crash(path) == 9
+
+
+def test_server_takes_a_lost_lock_again_after_a_checkpoint(path: Path) -> None:
+    log = Log(StateMachine(str(path)))
+    session = log.open()
+    log.machine.checkpointer()()
+    Path(f"{path}.lock").unlink()
+    log.send(session, 1, calls.put_item("A"))
+    log.machine.checkpointer()()
+    assert "is in use" in run_on_the_store(path, "pass").stderr
+    log.machine.close()
+
+
+def test_sales_continue_if_a_process_only_read_the_unlocked_store(
+    store: InventoryStore, path: Path
+) -> None:
+    Path(f"{path}.lock").unlink()
+    assert run_on_the_store(path, "print(store.available('A'))").stdout == "10\n"
+    store.ship({"A": 1})
+    assert units_after_a_crash(path) == 9
+
+
+def test_units_that_a_process_sold_from_the_unlocked_store_are_not_sold_again(
+    store: InventoryStore, path: Path
+) -> None:
+    Path(f"{path}.lock").unlink()
+    run_on_the_store(path, "store.ship({'A': 10})").check_returncode()
+    with pytest.raises(StorageError, match="another process was able to change the store"):
+        store.ship({"A": 1})
+    assert units_after_a_crash(path) == 0
+
+
+def test_sale_is_refused_while_another_store_holds_the_new_lock(
+    store: InventoryStore, path: Path
+) -> None:
+    Path(f"{path}.lock").unlink()
+    with InventoryStore(path) as other:
+        with pytest.raises(StorageError, match="another process may be using the store"):
+            store.ship({"A": 1})
+        assert other.available("A") == 10
 
 
 def test_outdated_write_ahead_log_is_not_left_next_to_the_store(

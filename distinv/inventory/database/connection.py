@@ -34,6 +34,7 @@ class StoreConnection:
             self.database = open_database(path, durable=durable)
             if self.file is not None:
                 self.file.watch()
+                self._opened_version = self._data_version()
                 # A program that never closes its store must still leave a complete file.
                 weakref.finalize(self, self.file.release_guard)
         except BaseException:
@@ -52,10 +53,19 @@ class StoreConnection:
             return
         try:
             self.file.check_in_place()
+            self.file.restore_lock(self._has_other_writer)
         except StorageError:
             if self._is_durable:  # A server has the same changes in its journal.
                 self._rescue_wal(self.file)
             raise
+
+    def _has_other_writer(self) -> bool:
+        return self._data_version() != self._opened_version
+
+    def _data_version(self) -> int:
+        """Return a number that changes when another connection commits a change."""
+        (version,) = self.database.execute("PRAGMA data_version").fetchone()
+        return int(version)
 
     def _rescue_wal(self, file: StoreFile) -> None:
         """Copy the commits into the store's file, while SQLite still has a deleted log open."""

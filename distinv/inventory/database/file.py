@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from shlex import quote
@@ -231,7 +231,7 @@ class StoreFile:
             return self._durable
 
     def check_in_place(self) -> None:
-        """Fail permanently with StorageError if one of the open files is no longer at its path."""
+        """Fail permanently with StorageError if a file with data is no longer at its path."""
         assert self._store is not None, "watch() must be called first"
         if not self._store.is_in_place():
             self._failed = True
@@ -241,12 +241,27 @@ class StoreFile:
                 "directory from a backup, then reopen the store. If the cluster has other "
                 "servers, you can instead start this server with an empty directory"
             )
-        if not self._lock.file.is_in_place():
-            self._fail_for(self._lock.file, "another process could write to the store too")
         for file in self._wal_files:
             # Another thread may have closed the store since the loop began, which deletes the file.
             if not file.is_in_place() and self._wal_files:
                 self._fail_for(file, "further changes could be lost")
+
+    def restore_lock(self, has_other_writer: Callable[[], bool]) -> None:
+        """Lock the store again if its lock file is gone, as after a cleanup of old files.
+
+        Fails permanently with StorageError if another process has taken the lock, or if
+        `has_other_writer` says that one has changed the store, which outdates the caches.
+        """
+        lost = self._lock
+        if lost.file.is_in_place():
+            return
+        try:
+            self._lock = FileLock(self.path)
+        except StorageError:
+            self._fail_for(lost.file, "another process may be using the store too")
+        lost.close()
+        if has_other_writer():
+            self._fail_for(lost.file, "another process was able to change the store")
 
     def _fail_for(self, file: _OpenFile, risk: str) -> NoReturn:
         self._failed = True
