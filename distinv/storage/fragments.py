@@ -38,7 +38,7 @@ class Fragment:
     """A complete write, or consecutive written sectors that do not form one."""
 
     path: Path
-    sector: int
+    sector: int = 0
     records: tuple[StoredRecord, ...] = ()
     """All records of a complete write, or the entries that have survived in damaged sectors."""
     number: int | None = None
@@ -55,8 +55,11 @@ def read_fragments(path: Path, number: int) -> list[Fragment]:
     with suppress(OSError):  # The sync may fail on a read-only file system.
         sync_path(path)  # The server may not have synced its last write.
     whole_sectors = len(content) // SECTOR_BYTES
-    data = _corrected(content[: whole_sectors * SECTOR_BYTES])
+    data = content[: whole_sectors * SECTOR_BYTES]
     fragments = list(_split(path, data))
+    if any(fragment.number is None for fragment in fragments):
+        data = _corrected(data)
+        fragments = list(_split(path, data))
     try:
         check_file_head(content, number)
     except DamagedError:

@@ -58,7 +58,9 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
         wrong_bits = _differing_bits(content[:SECTOR_BYTES], expected_head)
         if wrong_bits > _STRAY_BITS:
             lost.append(0)  # The damage may extend over the first writes, as zeros.
-        if lost or (wrong_bits > 1 and stated_size(content) > len(content)):
+        # One flipped bit can explain a wrong size, but only a blank end rules out a cut.
+        is_flip = wrong_bits == 1 and not any(content[-SECTOR_BYTES:])
+        if lost or (stated_size(content) > len(content) and not is_flip):
             data += _UNREADABLE * SECTOR_BYTES  # The file may have lost its end.
     last_written = 0
     sector = next_written(data, 1)

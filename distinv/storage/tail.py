@@ -43,12 +43,17 @@ def read_tail(directory: Path, after: Position) -> Tail:
     failure: Exception | None = None
     try:
         # Read the newest segment first: once a segment is in use, earlier ones no longer change.
-        for number in reversed(segment_numbers(Files(), directory)):
+        numbers = segment_numbers(Files(), directory)
+        for number in reversed(numbers):
             path = segment_path(directory, number)
             earlier = read_fragments(path, number)
             fragments[:0] = earlier
             if _reaches_back_to(after, earlier):
                 break
+            # Compaction removes the oldest segments, and never the only one with records.
+            was_compacted = number == numbers[0] and bool(fragments)
+            if number > 1 and number - 1 not in numbers and not was_compacted:
+                fragments.insert(0, Fragment(segment_path(directory, number - 1), is_damaged=True))
     except OSError as error:
         failure = error
     except UnknownVersionError as error:
@@ -98,7 +103,7 @@ class _Log:
         for record in fragment.records:
             self._apply(record)
         if fragment.is_damaged:
-            self._suspect(fragment, "a write is damaged or unreadable")
+            self._suspect(fragment, "a write is damaged, missing or unreadable")
         if fragment.number is not None:
             self._last_write = fragment.number
             self._doubt_at_last_write = self.doubt

@@ -260,3 +260,15 @@ def test_strict_recovery_still_rejects_what_could_be_repaired(tmp_path, five_wri
     flip(segments(tmp_path)[0], 8 * SECTOR_BYTES)
     with pytest.raises(CorruptLog):
         reopened(tmp_path)
+
+
+def test_segment_that_was_cut_by_a_power_of_two_is_not_taken_for_a_flipped_bit(tmp_path):
+    cut_bytes = 8 * SECTOR_BYTES
+    storage, _ = reopened(tmp_path, segment_bytes=(1 << 16) + cut_bytes)
+    storage.commit([IDENTITY, PromiseRecord(Ballot(1, 7))])
+    log = log_of(*[b"sale"] * 12, ballot=Ballot(1, 7))
+    for entry in log:
+        storage.commit(records_of([entry]))
+    storage.close()
+    os.truncate(segments(tmp_path)[0], cut_bytes)
+    assert isinstance(planned(tmp_path, base_at(log[0].position)), LostJournal)

@@ -160,3 +160,16 @@ def test_read_tail_follows_a_snapshot_that_replaced_the_log(journal: Journal) ->
     assert read_tail(journal.directory, base) == Tail((), 7, None, "shop", 2)
     outdated = read_tail(journal.directory, old[0].position)
     assert (outdated.entries, outdated.error is not None) == ((), True)
+
+
+@pytest.mark.parametrize("keeps_older", [True, False])
+def test_read_tail_reports_that_the_last_used_segment_is_missing(
+    journal: Journal, keeps_older: bool
+) -> None:
+    log = append(journal, ORIGIN, 30)
+    last_used, _ = sector_of(journal, log[-1])
+    assert segments(journal)[-1] > last_used  # Only the blank spare segment follows.
+    for path in segments(journal):
+        if path == last_used or (path < last_used and not keeps_older):
+            path.unlink()
+    assert "missing" in str(read_tail(journal.directory, log[0].position).error)
