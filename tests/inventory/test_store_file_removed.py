@@ -235,3 +235,24 @@ def test_store_works_through_a_link_and_after_a_change_of_directory(
         Path(f"{path}-wal").unlink()
         with pytest.raises(StorageError, match="-wal was removed"):
             store.receive({"A": 1})
+
+
+@pytest.mark.parametrize("first", ["link", "store.db"])
+@pytest.mark.parametrize("second", ["link", "other-link", "store.db"])
+def test_store_cannot_be_opened_twice_through_a_link(first: str, second: str, path: Path) -> None:
+    path.with_name("link").symlink_to(path)
+    path.with_name("other-link").symlink_to(path)
+    with InventoryStore(path.with_name(first)), pytest.raises(StorageError, match="is in use"):
+        InventoryStore(path.with_name(second))
+    InventoryStore(path.with_name(second)).close()
+
+
+def test_store_with_a_relative_path_follows_its_renamed_directory(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(path.parent)
+    with InventoryStore(path.name) as store:
+        store.put_item("A")
+        renamed = path.parent.rename(tmp_path / "renamed")
+        store.receive({"A": 1})
+        assert units_after_a_crash(renamed / path.name) == 1

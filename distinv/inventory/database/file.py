@@ -12,7 +12,7 @@ import os
 import sqlite3
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from shlex import quote
 from threading import Lock
@@ -53,14 +53,20 @@ class _OpenFile(NamedTuple):
     """A file that this process keeps open, so that no other file can get its inode."""
 
     path: str
+    """The absolute path, which stays valid if the application changes its working directory."""
+    given_path: str
+    """The path as the application gave it, which stays valid if that directory is renamed."""
     status: os.stat_result
 
     def is_in_place(self) -> bool:
+        return self._is_at(self.path) or self._is_at(self.given_path)
+
+    def _is_at(self, path: str) -> bool:
         try:
-            found = os.stat(self.path)
+            found = os.stat(path)
         except (FileNotFoundError, NotADirectoryError):
             return False
-        return found.st_ino == self.status.st_ino and found.st_dev == self.status.st_dev
+        return os.path.samestat(found, self.status)
 
 
 class FileLock:
@@ -87,10 +93,14 @@ class FileLock:
                 f"the store {path} cannot be locked: {error}; put it on a local disk, because "
                 "network file systems often do not support locks"
             ) from error
-        self.file = _OpenFile(str(lock.absolute()), os.fstat(self._descriptor))
+        self.file = _OpenFile(str(lock.absolute()), str(lock), os.fstat(self._descriptor))
+        self._is_held = True
 
     def close(self) -> None:
-        os.close(self._descriptor)
+        """Release the lock. Calling this again has no effect."""
+        if self._is_held:
+            self._is_held = False
+            os.close(self._descriptor)
 
 
 class StoreFile:
@@ -102,17 +112,20 @@ class StoreFile:
 
     def __init__(self, path: str) -> None:
         """Lock the file. Raises StorageError if it is in use, or is a damaged backup."""
-        self._lock = FileLock(path)
+        self._given_path = path
         self.path = str(Path(path).absolute())  # The application may change its directory.
-        try:
-            finish_install(path)
-            verify_checksum(Path(path))
-        except StorageError:
-            self._lock.close()
-            raise
-        except OSError as error:
-            self._lock.close()
-            raise StorageError(f"the store {path} cannot be opened: {error}") from error
+        self._real_path = os.path.realpath(path)  # SQLite follows symbolic links.
+        with ExitStack() as locks:
+            self._lock = locks.enter_context(closing(FileLock(path)))
+            if os.path.islink(path):
+                # Release 0.4 locks only the link, but other links can lead to the same file.
+                self._lock = locks.enter_context(closing(FileLock(self._real_path)))
+            try:
+                finish_install(path)
+                verify_checksum(Path(path))
+            except OSError as error:
+                raise StorageError(f"the store {path} cannot be opened: {error}") from error
+            self._locks = locks.pop_all()
         self._mutex = Lock()
         self._syncing = Lock()
         self._descriptor: int | None = None
@@ -136,22 +149,22 @@ class StoreFile:
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
-            self._store = _OpenFile(self.path, os.fstat(self._descriptor))
+            self._store = _OpenFile(self.path, self._given_path, os.fstat(self._descriptor))
             self._watch_wal(self._descriptor)
             sync_directory(Path(self.path).parent)
         except OSError as error:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
 
     def _watch_wal(self, store: int) -> None:
-        real = os.path.realpath(self.path)  # SQLite follows symbolic links.
-        wal, shared_memory = f"{real}-wal", f"{real}-shm"
+        wal = f"{self._real_path}-wal"
+        shared_memory = f"{self._real_path}-shm"
         if not os.path.exists(shared_memory):
             return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
         self._shared_memory = os.open(shared_memory, os.O_RDONLY | os.O_CLOEXEC)
         self._guard = WalGuard(store, self._shared_memory)
         self._wal_files = (
-            _OpenFile(wal, os.stat(wal)),
-            _OpenFile(shared_memory, os.fstat(self._shared_memory)),
+            _OpenFile(wal, f"{self._given_path}-wal", os.stat(wal)),
+            _OpenFile(shared_memory, f"{self._given_path}-shm", os.fstat(self._shared_memory)),
         )
 
     def release_guard(self) -> None:
@@ -193,7 +206,7 @@ class StoreFile:
             for descriptor in (self._descriptor, self._shared_memory):
                 if descriptor is not None:
                     os.close(descriptor)
-            self._lock.close()
+            self._locks.close()
 
     def checkpoint(self, position: Position) -> Position:
         """Copy committed data into the database file, and return the last durable log position.
@@ -256,7 +269,7 @@ class StoreFile:
         if lost.file.is_in_place():
             return
         try:
-            self._lock = FileLock(self.path)
+            self._lock = self._locks.enter_context(closing(FileLock(self._real_path)))
         except StorageError:
             self._fail_for(lost.file, "another process may be using the store too")
         lost.close()
