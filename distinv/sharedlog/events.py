@@ -54,6 +54,8 @@ class SettingsChecked(LogEvent, frozen=True):
 
 class Disconnected(LogEvent, frozen=True):
     problem: str
+    unusable: SnapshotHead | None = None
+    """The log's snapshot, if the problem is that this server cannot use it."""
 
 
 class RecordsRead(LogEvent, frozen=True):

@@ -573,8 +573,8 @@ class Relay(Sequencer):
         self.warnings = warnings
 
     def _on_disconnected(self, event: log_events.Disconnected) -> None:
-        if self.needs_snapshot:
-            self._failed_snapshot = self._snapshot
+        if event.unusable is not None:
+            self._failed_snapshot = event.unusable
         self._connected = self.needs_snapshot = False
         self._on_problem(event.problem)
 
@@ -735,20 +735,32 @@ class Relay(Sequencer):
                 "shared log's snapshot"
             )
 
+    @property
+    def must_hold_log(self) -> bool:
+        """Whether a new snapshot must wait for a relay that is catching up (rule 8)."""
+        if self.time_us >= self._peer_lags_until_us:
+            return False
+        grown_bytes = self._bytes_since_snapshot + self._entries_since_snapshot * _RECORD_BYTES
+        return grown_bytes < self.limits.log_hold_bytes
+
+    @property
+    def _entries_since_snapshot(self) -> int:
+        if self._snapshot is None:
+            return self.applied
+        return self.applied - self._snapshot.position.index
+
     def _is_snapshot_due(self) -> bool:
         """Return whether this server should save a snapshot.
 
         The running server with the lowest id normally saves snapshots. The server with the next id
         waits twice as long, and so on.
         """
-        if self._saving or not self.serving or self.is_suspect:
+        if self._saving or not self.serving or self.is_suspect or self.must_hold_log:
             return False
         rank = 1 + sum(each.node < self.self_id for each in self.members.alive(self.time_us))
         limits, last = self.limits, self._snapshot
-        entries = (self.applied - (0 if last is None else last.position.index)) // rank
+        entries = self._entries_since_snapshot // rank
         grown = self._bytes_since_snapshot // rank + entries * _RECORD_BYTES
-        if self.time_us < self._peer_lags_until_us and grown * rank < limits.log_hold_bytes:
-            return False  # Rule 8.
         if last is not None and 100 * grown < limits.log_growth_percent * last.size_bytes:
             return False
         return entries >= 2 * limits.log_keep_entries or grown >= 2 * limits.log_keep_bytes

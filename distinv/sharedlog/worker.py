@@ -204,7 +204,7 @@ class LogWorker:
         log = self._log
         if await snapshots.latest(log, self._relay.cluster_id) != unusable:
             return  # The snapshot has been replaced.
-        self._host.on_log_event(events.Disconnected(problem))
+        self._host.on_log_event(events.Disconnected(problem, unusable))
         if last := await log.last_index():
             tail = await read_range(log, max(1, last - _TAIL_RECORDS), last)
             self._host.on_log_event(events.TailRead(tail))
@@ -223,6 +223,8 @@ class LogWorker:
                     await self._host.sleep(self._timing.snapshot_pace_us)
         except StorageError as problem:
             return events.SnapshotSaved(None, str(problem))
+        while self._relay.must_hold_log:  # A server may have started to catch up meanwhile.
+            await self._host.sleep(self._timing.retry_us)
         return await self._retry(partial(self._publish, upload))
 
     async def _publish(self, upload: snapshots.Upload) -> LogEvent:

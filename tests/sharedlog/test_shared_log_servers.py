@@ -584,3 +584,34 @@ async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch
         assert away.is_leader
         last = log.last_index
         await until(lambda: log.trimmed > last)
+
+
+async def test_snapshot_that_was_begun_earlier_waits_for_a_server_that_catches_up(monkeypatch):
+    install, copy_store = driver.Driver.install, driver.Driver.copy_store
+    heads, is_copying = [], anyio.Event()
+
+    async def install_slowly(self, head):
+        heads.append(head)
+        await anyio.sleep(30)
+        await install(self, head)
+
+    async def copy_slowly(self):
+        snapshot = await copy_store(self)
+        is_copying.set()
+        await anyio.sleep(15)
+        return snapshot
+
+    monkeypatch.setattr(driver.Driver, "install", install_slowly)
+    async with shop(2, config=short_log()) as (service, cluster, client):
+        log, away = service.logs["shop"], cluster.servers[1]
+        await cluster.crash(away)
+        last = log.last_index
+        await until(lambda: log.trimmed > last)
+        monkeypatch.setattr(driver.Driver, "copy_store", copy_slowly)
+        await is_copying.wait()
+        await cluster._group.start(away.live)
+        for _ in range(35):
+            await client.ship({"MUG": 1})
+            await anyio.sleep(1)
+        assert len(heads) == 1
+        assert away.is_leader
