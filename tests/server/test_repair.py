@@ -22,7 +22,9 @@ from distinv.client.status import store_problems
 from distinv.config import SECOND
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
+from distinv.server.store.comparison import Comparison
 from distinv.wire.batch import OpenCommand, SessionCommand
+from distinv.wire.messages import SnapshotPull
 
 # --- comparing ------------------------------------------------------------------------------------
 
@@ -295,6 +297,48 @@ def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
     shop.until(lambda: new.engine.maintenance.rejected)
     shop.server_of(new.engine.maintenance.fetch.source).crash()
     shop.until(lambda: new.machine.seq == 8, 20 * SECOND)
+
+
+def test_receiver_does_not_wait_for_a_checking_leader_after_its_second_source_restarts():
+    shop = Shop(4, late=1, keep=2)
+    new = shop.servers[3]
+    new.start()
+    fail_checks(new, 1)
+    shop.until(lambda: new.engine.maintenance.rejected)
+    second = shop.server_of(new.engine.maintenance.fetch.source)
+    second.engine.maintenance.sender._next_snapshot_at = shop.now + 4 * SECOND
+    shop.leader.engine.maintenance.sender._next_snapshot_at = shop.now + 120 * SECOND
+    shop.until(lambda: shop.leader.logged("checking this server's store"))
+    second.crash(keep_store=True)
+    shop.run(2 * SECOND)
+    second.start()
+    shop.until(lambda: new.machine.seq == 8, 20 * SECOND)
+
+
+def test_old_rejection_does_not_make_an_idle_sender_check_every_snapshot():
+    shop = Shop(4, late=1, keep=2)
+    new = shop.servers[3]
+    new.start()
+    fail_checks(new, 1)
+    shop.until(lambda: new.machine.seq == 8)
+    leader, backup_client = shop.leader, 999
+    for _ in range(3):
+        shop.run(60 * SECOND)
+        pull, applied = SnapshotPull(b"", 0, 0, 0), leader.machine.position.index
+        leader.engine.maintenance.on_pull(backup_client, pull, applied, shop.now)
+    assert len(leader.logged("checking this server's store")) == 1
+
+
+def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
+    shop = Shop()
+    victim = shop.followers[0]
+    for server in shop.servers:
+        server.engine.maintenance.sender._next_snapshot_at = shop.now + 8 * SECOND
+    victim.engine.repair.on_damage("a row fails its checksum")
+    shop.until(lambda: victim.logged("requesting a snapshot"))
+    monkeypatch.setattr(Comparison, "agrees", lambda self, report: None)
+    shop.until_repaired(victim)
+    assert len(victim.logged("requesting a snapshot")) == 1
 
 
 def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():

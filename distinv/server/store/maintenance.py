@@ -17,6 +17,7 @@ from distinv.server.store.machine import Machine
 from distinv.server.store.retention import Retention
 from distinv.server.store.snapshot_fetch import SnapshotFetch
 from distinv.server.store.snapshot_sender import SnapshotSender, SnapshotSource
+from distinv.transport.api import Address
 from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
 from distinv.wire.versions import Since
 
@@ -199,12 +200,33 @@ class Maintenance:
         if self.fetch.source is None:
             self._failures.clear()
             self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
-        elif source in self._failures and self._is_running(self.fetch.source):
-            source = self.fetch.source
-        self.fetch.want(source, self._above, now)
+        elif source in self._failures:
+            source = self._instead_of(source, self.fetch.source)
+        self._fetch_from(source, now)
 
-    def _is_running(self, node: NodeId) -> bool:
-        return any(each.node == node and each.role != "unreachable" for each in self._servers())
+    def _instead_of(self, failed: NodeId, current: NodeId) -> NodeId:
+        """Choose a source in place of a leader that failed, and may now be checking its store."""
+        running = self._running_sources()
+        if current != failed and current in running:
+            return current
+        untried = [server for server in running if server not in self._failures]
+        return min(untried, default=failed)
+
+    def _running_sources(self) -> dict[NodeId, Address | None]:
+        """Return the other servers that are running and have applied more than this one."""
+        return {
+            NodeId(server.node): server.address
+            for server in self._servers()
+            if server.node != self._node.self_id
+            and server.role != "unreachable"
+            and server.index > self._above
+        }
+
+    def _fetch_from(self, source: NodeId, at: int) -> None:
+        address = self._running_sources().get(source)
+        if address is not None and not self._endpoint.connected(source):
+            self._endpoint.connect(source, address, self._node.now)
+        self.fetch.want(source, self._above, at)
 
     @property
     def _above(self) -> int:
@@ -278,19 +300,9 @@ class Maintenance:
 
     def _ask_next(self, now: int) -> None:
         """Continue the fetch with the next server that has applied more than this one."""
-        addresses = {
-            NodeId(server.node): server.address
-            for server in self._servers()
-            if server.node != self._node.self_id
-            and server.role != "unreachable"
-            and server.index > self._above
-        }
-        if not addresses:
-            return
-        node = self._next_of(addresses)
-        if (address := addresses[node]) is not None and not self._endpoint.connected(node):
-            self._endpoint.connect(node, address, now)
-        self.fetch.want(node, self._above, now + self._timing.retry_us)
+        sources = self._running_sources()
+        if sources:
+            self._fetch_from(self._next_of(sources), now + self._timing.retry_us)
 
     def on_deadline(self, now: int) -> None:
         self.sender.on_deadline(now)

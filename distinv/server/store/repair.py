@@ -198,7 +198,7 @@ class Repair:
         node, applier, base = self._node, self._applier, self._node.log.base.index
         intact = [peer for peer, each in reports.items() if each.applied and not each.suspect]
         if node.has_store:
-            sources = [peer for peer in intact if self._comparison.agrees(reports[peer])]
+            sources = [peer for peer in intact if self._has_our_state(peer, reports[peer])]
         else:
             sources = [peer for peer in intact if reports[peer].applied >= base]
             sources = sources or [peer for peer in others if self._is_older(others[peer])]
@@ -233,6 +233,14 @@ class Repair:
                 f"{self.damage}. No other server has a copy. Keep all files in the data directory. "
                 "If a restart does not help, run `distinv salvage` or restore a backup"
             )
+
+    def _has_our_state(self, peer: NodeId, report: StoreReport) -> bool:
+        agrees = self._comparison.agrees(report)
+        if agrees is not None:
+            return agrees
+        # In a busy shop, a report may share no sample with ours. That must not end a transfer.
+        is_sending = self._node.is_repairing and peer == self._maintenance.fetch.source
+        return is_sending and not report.abstains and report.applied >= self._node.log.base.index
 
     def _is_older(self, server: ServerInfo) -> bool:
         """Return whether a server is running a release that sends no reports."""

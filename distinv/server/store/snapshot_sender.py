@@ -60,6 +60,8 @@ class SnapshotSender:
         """Recently served receivers, each with the time at which its rate limit is fully reset."""
         self._unchecked_digest = b""
         """Digest of the current store's latest snapshot, unless this server has checked that."""
+        self._checked_digest = b""
+        """Digest of the last snapshot that passed this server's check. Reports of it are stale."""
         self.must_check = False
         """Whether the next snapshot must pass this server's own check before it is sent."""
         self._is_checking = False
@@ -158,6 +160,8 @@ class SnapshotSender:
         """
         if not digest or digest != self._unchecked_digest:
             return False
+        if digest == self._checked_digest:
+            return False  # An idle store gives the same snapshot again.
         self._drop()
         self._unchecked_digest = b""
         self.must_check = True
@@ -190,6 +194,7 @@ class SnapshotSender:
         self._snapshot = snapshot
         if self._is_checking:
             self.must_check = False
+            self._checked_digest = snapshot.head.digest
         else:
             self._unchecked_digest = snapshot.head.digest
         self._requested_at = now
