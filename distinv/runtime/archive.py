@@ -6,7 +6,7 @@ rolled back. Each archive has a file `successor`, which names the cluster that t
 next. The server never deletes these archives.
 
 A server whose journal was lost also leaves `outdated-<server id>/`, with a file `journal-problem`.
-The cluster was working without it, so only the latest such archive is kept, while there is room.
+`kept_stores.py` decides whether the cluster still needs that archive.
 
 A crash during archiving leaves a folder named `dissolving-…/` or `outdating-…/`. The server has
 written no new data at that point. The next process that opens the data directory finishes the
@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory, sync_file
@@ -52,7 +51,8 @@ def set_aside(data_dir: Path, reason: ResetReason) -> None:
             successor.write_text(f"{reason.successor:016x}\n", "ascii")
             sync_file(successor)
             if isinstance(reason, Outdated) and reason.journal_problem:
-                _mark_as_lost_journal(folder, reason.journal_problem)
+                problem = f"{reason.journal_problem}\n"
+                (folder / _JOURNAL_PROBLEM).write_text(problem, "utf-8", "replace")
             sync_directory(folder)
             sync_directory(data_dir)
             _finish(data_dir)
@@ -60,15 +60,8 @@ def set_aside(data_dir: Path, reason: ResetReason) -> None:
         raise disk_failure(data_dir, error) from error
 
 
-def _mark_as_lost_journal(folder: Path, problem: str) -> None:
-    """Make `folder` the only archive of a lost journal."""
-    for earlier in archives_of_lost_journals(folder.parent):
-        shutil.rmtree(earlier, ignore_errors=True)
-    (folder / _JOURNAL_PROBLEM).write_text(f"{problem}\n", "utf-8", "replace")
-
-
 def archives_of_lost_journals(data_dir: Path) -> list[Path]:
-    """Return the archives that may be deleted. Raises OSError."""
+    """Return the archives that lost journals have left. Raises OSError."""
     return [marker.parent for marker in sorted(data_dir.glob(f"outdated-*/{_JOURNAL_PROBLEM}"))]
 
 

@@ -5,6 +5,10 @@ are deleted when their space is needed, because nothing readable in them contrad
 
 `contradicted-<n>/` holds a store with commands that the cluster's history lacks. It may be their
 only copy, so the server never deletes it.
+
+The archive of a lost journal (`archive.py`) can become either. It is kept until its store has been
+compared with the cluster's history. If that contains it, the archive gets a file `confirmed`, and
+is deleted when its space is needed or the next such archive is confirmed.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from distinv.storage.failures import disk_failure
 
 _FIRST_DAMAGED = "damaged-1"
 _LATEST_DAMAGED = "damaged-2"
+_CONFIRMED = "confirmed"
 
 
 def keep_damaged(store: Path) -> None:
@@ -33,8 +38,36 @@ def keep_damaged(store: Path) -> None:
 
 def keep_contradicted(store: Path) -> None:
     """Move a closed store to a new folder that is never deleted. Raises StorageError."""
-    folders = (store.with_name(f"{CONTRADICTED}{number}") for number in count(1))
-    _move(store, next(folder for folder in folders if not folder.exists()))
+    _move(store, _next_contradicted(store.parent))
+
+
+def _next_contradicted(data_dir: Path) -> Path:
+    folders = (data_dir / f"{CONTRADICTED}{number}" for number in count(1))
+    return next(folder for folder in folders if not folder.exists())
+
+
+def unconfirmed_archives(data_dir: Path) -> list[Path]:
+    """Return the archives of lost journals that await their comparison. Raises OSError."""
+    archives = archives_of_lost_journals(data_dir)
+    return [archive for archive in archives if not (archive / _CONFIRMED).exists()]
+
+
+def _confirmed_archives(data_dir: Path) -> list[Path]:
+    archives = archives_of_lost_journals(data_dir)
+    return [archive for archive in archives if (archive / _CONFIRMED).exists()]
+
+
+def confirm_archive(archive: Path) -> None:
+    """Record that the cluster has all that is readable in an archive. Raises OSError."""
+    for earlier in _confirmed_archives(archive.parent):
+        shutil.rmtree(earlier, ignore_errors=True)
+    (archive / _CONFIRMED).touch()
+
+
+def keep_contradicted_archive(archive: Path) -> None:
+    """Turn an archive into a folder that is never deleted. Raises OSError."""
+    archive.rename(_next_contradicted(archive.parent))
+    sync_directory(archive.parent)
 
 
 def contradicted_stores(data_dir: Path) -> list[Path]:
@@ -67,7 +100,7 @@ def make_room(data_dir: Path, needed_bytes: int) -> str:
         if free_bytes >= needed_bytes:
             return ""
         folders = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
-        folders += archives_of_lost_journals(data_dir)
+        folders += _confirmed_archives(data_dir)
         if free_bytes + sum(map(_size_of, folders)) >= needed_bytes:
             for folder in folders:
                 shutil.rmtree(folder, ignore_errors=True)

@@ -46,6 +46,7 @@ from distinv.storage.failures import disk_failure
 STORE_FILE = "store.sqlite3"
 HEAD_FILE = "incoming.head"
 _INCOMING = "incoming.sqlite3"
+_OUTVOTED = "outvoted"
 _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
 """Pattern for the names of snapshots that the server created. Other files are never deleted."""
 _RESERVE_BYTES = 16 << 20
@@ -165,6 +166,20 @@ def _is_contradicted(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -
     return not snapshots.history_at(machine.seq).ends_with(own_last)
 
 
+def last_trusted_record(directory: Path) -> Record | None:
+    """Return the last accepted command of the closed store in `directory`, if it can be trusted."""
+
+    def read(database: Database) -> Record | None:
+        return LedgerReader(database).last_record(read_state(database).seq)
+
+    try:
+        if (directory / _OUTVOTED).exists():
+            return None
+        return read_store(directory / STORE_FILE, read)
+    except (StorageError, OSError, *SQLITE_ERRORS):
+        return None
+
+
 class FileSnapshots:
     """Snapshot storage in the data directory."""
 
@@ -173,7 +188,7 @@ class FileSnapshots:
         self._limits = limits
         self._incoming = data_dir / _INCOMING
         self._head = data_dir / HEAD_FILE
-        self._outvoted = data_dir / "outvoted"
+        self._outvoted = data_dir / _OUTVOTED
         self._made = 0
         try:
             for left in data_dir.iterdir() if data_dir.exists() else ():
@@ -279,14 +294,7 @@ class FileSnapshots:
             raise disk_failure(self.data_dir, error) from error
 
     def last_of_lost_store(self) -> Record | None:
-        def read(database: Database) -> Record | None:
-            return LedgerReader(database).last_record(read_state(database).seq)
-
-        try:
-            self.check_not_outvoted()
-            return read_store(self.data_dir / STORE_FILE, read)
-        except (StorageError, OSError, *SQLITE_ERRORS):
-            return None
+        return last_trusted_record(self.data_dir)
 
     def history_at(self, seq: int) -> HistoryAt:
         try:

@@ -11,7 +11,7 @@ from cluster_kit import MemoryCluster, eventually, running, with_timing
 
 from distinv.config import SECOND
 from distinv.errors import CorruptLog, StorageError
-from distinv.runtime import driver
+from distinv.runtime import driver, kept_stores
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
@@ -161,6 +161,7 @@ async def test_only_the_latest_lost_journal_is_kept(tmp_path):
             damage(directory, "last write")
             async with cluster.server(0) as victim:
                 await eventually(lambda: victim.status().role == "follower")
+                await eventually(lambda: not kept_stores.unconfirmed_archives(directory))
     assert len([*directory.glob("outdated-*")]) == 2
     assert rolled_back.exists()
 
@@ -190,3 +191,48 @@ async def test_sole_server_does_not_start_without_a_sale_that_it_has_applied(tmp
         await cluster.server(0).__aenter__()
     with pytest.raises(CorruptLog, match="has applied log entry"):
         recover(directory)
+
+
+async def test_archive_of_a_lost_journal_is_kept_if_only_it_has_a_sale(tmp_path):
+    cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
+    await make_history(cluster)
+    shutil.copytree(tmp_path / "node-1", tmp_path / "before the sale")
+    async with running(cluster.server(0), cluster.server(1)) as servers, cluster.client() as client:
+        await client.ship({"MUG": 10})
+        await eventually(lambda: servers[0].status().seq == 12)
+    shutil.rmtree(tmp_path / "node-1")
+    shutil.copytree(tmp_path / "before the sale", tmp_path / "node-1")
+    damage(directory, "last write")
+    async with running(*map(cluster.server, range(3))) as servers, cluster.client() as client:
+        await eventually(lambda: servers[0].status().seq == 11)
+        (archive,) = directory.glob("outdated-*")
+        kept_stores.make_room(directory, shutil.disk_usage(directory).free + 1_000)
+        assert archive.exists()
+        await client.receive({"MUG": 1})
+        await eventually(lambda: "has lost" in servers[0].status().snapshot_problem)
+    assert verify(directory / "contradicted-1" / STORE_FILE).seq == 12
+
+
+async def test_data_is_not_archived_while_the_journal_is_being_read_again(tmp_path, monkeypatch):
+    """The reader opens the store, and would create and lock a new one after the archiving."""
+    cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
+    await make_history(cluster)
+    damage(directory, "last write")
+    run_blocking, is_reading, may_finish = driver.Driver._run_blocking, anyio.Event(), anyio.Event()
+
+    async def run_slowly(self, work, **options):
+        if "_recheck_journal" in getattr(work, "__qualname__", ""):
+            is_reading.set()
+            await may_finish.wait()
+        return await run_blocking(self, work, **options)
+
+    monkeypatch.setattr(driver.Driver, "_run_blocking", run_slowly)
+    async with cluster.server(0) as victim:
+        await is_reading.wait()
+        async with cluster.server(1) as second, cluster.server(2):
+            await eventually(lambda: second.leader)
+            await anyio.sleep(10)
+            archives = [*directory.glob("outdated-*")]
+            may_finish.set()
+            assert not archives
+            await eventually(lambda: victim.status().seq == 11)
