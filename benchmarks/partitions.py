@@ -22,7 +22,7 @@ from benchmarks.figures import show_figures, summary
 from benchmarks.machine import cpu_us
 from benchmarks.workload import PLENTY, SKUS, STRIDE
 from distinv import PartitionedClient, calls
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.testing.processes import ServerProcesses
 
 COUNTS = (1, 2, 3, 4)

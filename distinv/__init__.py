@@ -79,7 +79,6 @@ if TYPE_CHECKING:
     from distinv.errors import VersionMismatch as VersionMismatch
     from distinv.errors import WatchCompacted as WatchCompacted
     from distinv.errors import WrongEventLoop as WrongEventLoop
-    from distinv.frontend.store import InventoryStore as InventoryStore
     from distinv.layout import Layout as Layout
     from distinv.layout import SkipRule as SkipRule
     from distinv.model import MAIN as MAIN
@@ -119,6 +118,7 @@ if TYPE_CHECKING:
     from distinv.plugins.manager import Plugins as Plugins
     from distinv.runtime.cluster import Cluster as Cluster
     from distinv.runtime.cluster import Server as Server
+    from distinv.store.inventory_store import InventoryStore as InventoryStore
     from distinv.wire.key_file import new_key as new_key
 else:
     _EXPORTS = {
@@ -128,7 +128,7 @@ else:
         "distinv.api.json_values": "to_json",
         "distinv.api.locations": "LocationReopenedWarning",
         "distinv.api.query_builders": "ReadOptions",
-        "distinv.frontend.store": "InventoryStore",
+        "distinv.store.inventory_store": "InventoryStore",
         "distinv.client.client": "InventoryClient",
         "distinv.client.live": "LiveStock",
         "distinv.client.status": "ClusterStatus KnownServer ServerStatus",

@@ -161,16 +161,16 @@ def test_only_the_cli_imports_the_testing_package_and_only_lazily() -> None:
 
 FORBIDDEN = {
     "model layout errors config entry": (
-        "wire core server inventory api files frontend runtime client cli"
+        "wire core server inventory api files methods store runtime client cli"
     ),
-    "credentials": "core server inventory api files frontend runtime client plugins cli",
-    "wire": "core server inventory api files frontend runtime client plugins cli",
+    "credentials": "core server inventory api files methods store runtime client plugins cli",
+    "wire": "core server inventory api files methods store runtime client plugins cli",
     "transport discovery storage election multicast": "core server inventory api runtime client",
-    "core": "server sharedlog inventory api files frontend runtime client plugins cli",
-    "server": "sharedlog inventory api files frontend runtime client partitions plugins cli",
-    "sharedlog": "inventory api files frontend runtime client plugins cli",
-    "inventory": "api files frontend server runtime client partitions plugins cli",
-    "api files frontend": "server runtime client partitions plugins cli",
+    "core": "server sharedlog inventory api files methods store runtime client plugins cli",
+    "server": "sharedlog inventory api files methods store runtime client partitions plugins cli",
+    "sharedlog": "inventory api files methods store runtime client plugins cli",
+    "inventory": "api files methods store server runtime client partitions plugins cli",
+    "api files methods store": "server runtime client partitions plugins cli",
     "plugins": "server runtime client cli",
     "client": "core server runtime sharedlog storage election multicast partitions cli",
     "partitions sync": "core server runtime cli",

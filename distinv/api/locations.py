@@ -77,7 +77,7 @@ def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
             warnings.warn(message, LocationReopenedWarning, stacklevel=_frames_to_caller())
 
 
-_METHOD_PACKAGES = ("distinv.api", "distinv.frontend")
+_METHOD_PACKAGES = ("distinv.api", "distinv.methods", "distinv.store")
 
 
 def _frames_to_caller() -> int:

@@ -62,7 +62,7 @@ from distinv.errors import (
     PermissionDenied,
     TimedOut,
 )
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory, reliability_of
 from distinv.transport.hosting import open_transport

@@ -48,11 +48,11 @@ from distinv.errors import (
     OutcomeUnknown,
     TimedOut,
 )
-from distinv.frontend.methods import AsyncInventory
 from distinv.inventory.protocol.commands import Kind, Operation, Ship, parse_session_key
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import History, LedgerQuery, ReservationsQuery
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.model import (
     Change,
     Cursor,

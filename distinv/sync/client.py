@@ -31,8 +31,8 @@ from distinv.client.status import KnownServer
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
-from distinv.frontend.blocking_methods import BlockingInventory
 from distinv.inventory.protocol.queries import History
+from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Receipt
 from distinv.sync.cluster_methods import ClusterMethods
 from distinv.sync.direct import DirectCalls

@@ -19,7 +19,7 @@ from prepared_stores import copy_store
 
 from distinv import InventoryStore, StaleVersion, UnknownItem
 from distinv.api.backend import backend_of
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 
 START_US = 1_800_000_000_000_000
 

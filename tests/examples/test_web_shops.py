@@ -10,7 +10,7 @@ import pytest
 
 from distinv import InventoryStore
 from distinv.api.backend import backend_of
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.sync import LiveStock
 from distinv.testing import MemoryCluster
 

@@ -20,10 +20,10 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.errors import DistinvError
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.outcomes import Outcome, decode_outcome
 from distinv.model import Level, Receipt
+from distinv.store.inventory_store import InventoryStore
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand, encode_batch
 
 T = TypeVar("T")

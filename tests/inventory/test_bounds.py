@@ -17,10 +17,10 @@ from distinv.errors import (
     StaleVersion,
     TooManyLines,
 )
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.model import Line
+from distinv.store.inventory_store import InventoryStore
 
 
 def test_rollback_restores_a_deleted_and_recreated_location(

@@ -16,7 +16,7 @@ from distinv.api import calls, query_builders
 from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.query_builders import ReadOptions
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 
 Parameter: TypeAlias = tuple[str, Any, Any]
 """Name, kind and default."""

@@ -13,7 +13,7 @@ from inventory_kit import CheckedStore, intercept
 
 from distinv.errors import InvalidRequest, StorageError
 from distinv.files.export import writing
-from distinv.frontend.store import InventoryStore
+from distinv.store.inventory_store import InventoryStore
 
 
 def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: Path) -> None:

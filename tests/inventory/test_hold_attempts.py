@@ -31,11 +31,11 @@ from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import together
 from distinv.api.hold_attempts import OPEN_ATTEMPTS
-from distinv.frontend.methods import AsyncInventory
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, Kind, ReleaseIfHeld
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import reservations
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.testing import MemoryCluster
 from distinv.wire.batch import ClusterSettings
 

@@ -12,8 +12,8 @@ from inventory_kit import CheckedStore, intercept
 from distinv.api.calls import Call, put_item, put_location
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.files.booking import batches
-from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
+from distinv.store.inventory_store import InventoryStore
 
 Write = Callable[[str], Path]
 

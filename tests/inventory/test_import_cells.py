@@ -13,8 +13,8 @@ import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
 
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.parsing import json_cells, workbook
-from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
+from distinv.store.inventory_store import InventoryStore
 from distinv.testing.fuzzing.inputs.workbooks import FORMATS, packed
 
 

@@ -14,8 +14,8 @@ from inventory_kit import CheckedStore, Log
 from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.errors import InsufficientStock
-from distinv.frontend.store import InventoryStore
 from distinv.model import LedgerEntry, Line, Page
+from distinv.store.inventory_store import InventoryStore
 
 
 def all_pages(store: InventoryStore, **filters: Any) -> list[LedgerEntry]:

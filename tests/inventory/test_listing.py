@@ -10,8 +10,8 @@ from inventory_kit import CheckedStore, Log
 from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, UnknownItem, UnknownLocation
-from distinv.frontend.store import InventoryStore
 from distinv.model import Level, Line
+from distinv.store.inventory_store import InventoryStore
 
 SKUS = ["", "A", "A1", "A2", "B", "a", "Ä", "\ud7ff", "\ue000", "\U0010ffff", "\U0010ffffx"]
 

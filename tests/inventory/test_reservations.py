@@ -22,9 +22,9 @@ from distinv.errors import (
     ReservationExpired,
     UnknownReservation,
 )
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Line, Reservation, datetime_of
+from distinv.store.inventory_store import InventoryStore
 
 SECOND_US = 1_000_000
 

@@ -11,10 +11,10 @@ from inventory_kit import DAY_US, CheckedStore, Clock, Log
 from distinv.api import calls, query_builders
 from distinv.api.values import Resolution
 from distinv.errors import InsufficientStock, OutcomeUnknown, UnknownItem
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import KeyStatus
 from distinv.model import Receipt
+from distinv.store.inventory_store import InventoryStore
 
 
 def lookup(log: Log, key: str) -> Resolution:

@@ -11,7 +11,7 @@ import pytest
 
 from distinv.api import calls
 from distinv.errors import InsufficientStock
-from distinv.frontend.store import InventoryStore
+from distinv.store.inventory_store import InventoryStore
 
 ROOT = Path(__file__).parent.parent.parent
 sys.path.insert(0, str(ROOT / "examples" / "scenarios"))

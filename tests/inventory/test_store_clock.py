@@ -9,7 +9,7 @@ import pytest
 from attrs import define
 
 from distinv import ConfigError, InventoryStore, Limits, ReservationExpired
-from distinv.frontend import store_clock
+from distinv.store import clock as store_clock
 
 MINUTE_US = 60_000_000
 DAY_US = 24 * 60 * MINUTE_US

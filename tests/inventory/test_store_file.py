@@ -19,9 +19,9 @@ from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
 from distinv.errors import InsufficientStock, InvalidRequest, StorageError
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import OLDEST_READ, TABLES_VERSION
+from distinv.store.inventory_store import InventoryStore
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_VERSION
 

@@ -13,7 +13,7 @@ import distinv
 import distinv.sync
 from distinv import InvalidRequest, UnknownLocation, calls
 from distinv.client.live import LiveReads
-from distinv.frontend.methods import AsyncInventory
+from distinv.methods.async_inventory import AsyncInventory
 
 ARGUMENTS = {
     "sku": "A",

@@ -24,13 +24,13 @@ from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.config import Limits
 from distinv.credentials import RIGHTS, make_claims
-from distinv.frontend.methods import AsyncInventory
 from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import NO_METADATA, Command, Kind, Metadata
 from distinv.inventory.protocol.history import LATE_KINDS, ledger_rows
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.reference.model import OPENING, ReferenceModel, build

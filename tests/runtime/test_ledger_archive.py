@@ -25,7 +25,6 @@ from distinv import (
 )
 from distinv.config import SECOND, Limits
 from distinv.credentials import make_claims
-from distinv.frontend.store import StoreBackend
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.horizon import NEVER
 from distinv.runtime.maintenance.download import download_backup
@@ -33,6 +32,7 @@ from distinv.runtime.maintenance.ledger_archive import archive_cluster, archive_
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.sharedlog.memory import MemoryLogService
+from distinv.store.inventory_store import StoreBackend
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import quick
 from distinv.wire.keyring import make_credential

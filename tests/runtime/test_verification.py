@@ -16,12 +16,12 @@ from distinv import calls
 from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_reader, open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.runtime.maintenance import verification
 from distinv.runtime.maintenance.verification import verify
+from distinv.store.inventory_store import InventoryStore
 from distinv.testing.cluster import quick
 
 LIMITS = Limits(keys_max=100, index_step_rows=1)

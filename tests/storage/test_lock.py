@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from distinv.errors import StorageError
-from distinv.frontend.store import InventoryStore
 from distinv.storage.lock import lock_directory, locked_for_reading
+from distinv.store.inventory_store import InventoryStore
 
 
 def lock_directory_and_close(directory: Path) -> None:

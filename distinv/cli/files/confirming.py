@@ -9,8 +9,8 @@ from typing import Any
 
 from distinv.cli.output import print_table, say
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.layout_review import LayoutReview
 from distinv.files.questions import QUESTIONS_SHOWN
-from distinv.layout_review import LayoutReview
 from distinv.model import Answer, ImportReport, Question
 
 ATTENDANCE_S = 60

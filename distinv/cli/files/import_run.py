@@ -20,8 +20,8 @@ from distinv.cli.files.confirming import Unattended, confirm
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
+from distinv.files.layout_review import LayoutReview, config_folder, save_layout
 from distinv.layout import Layout
-from distinv.layout_review import LayoutReview, config_folder, save_layout
 from distinv.model import Answer, ImportReport
 
 Show = Callable[[ImportReport], None]

@@ -39,7 +39,7 @@ def arguments_of(options: argparse.Namespace, method: str) -> dict[str, Any]:
     """Return the options that are parameters of a method. None selects the method's default."""
     from inspect import signature
 
-    from distinv.frontend.async_methods import AsyncMethods
+    from distinv.methods.async_methods import AsyncMethods
 
     given = vars(options) | {"timeout": None}  # The client itself gets the timeout.
     given["lines"] = [parse_line(text) for text in getattr(options, "lines", ())] or None

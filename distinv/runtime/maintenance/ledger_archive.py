@@ -32,7 +32,6 @@ from distinv.api.values import receipt_of
 from distinv.client.client import InventoryClient
 from distinv.entry import NO_BALLOT
 from distinv.errors import ConfigError, Rejected, StorageError
-from distinv.frontend.store import InventoryStore
 from distinv.inventory.database.contents import (
     EMPTY_STATE,
     Database,
@@ -61,6 +60,7 @@ from distinv.runtime.maintenance.copies import (
 )
 from distinv.runtime.maintenance.download import download_backup
 from distinv.runtime.maintenance.stores import check_file, read_with, reporting_os_errors
+from distinv.store.inventory_store import InventoryStore
 from distinv.wire.shared_limits import with_shared_limits
 
 _POLL_S = 0.01

@@ -16,7 +16,7 @@ from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
-from distinv.layout_review import save_layout
+from distinv.files.layout_review import save_layout
 from distinv.model import ImportReport
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile

@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import anyio
 
-from distinv.layout_review import LayoutReview, config_folder
+from distinv.files.layout_review import LayoutReview, config_folder
 from distinv.model import Answer, ImportReport, Question, UndoReport
 from distinv.web.page.language import Language
 from distinv.web.problems import RequestError

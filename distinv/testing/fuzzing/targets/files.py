@@ -15,7 +15,7 @@ from typing import Any
 
 from distinv.api.json_values import plain
 from distinv.errors import InvalidRequest
-from distinv.frontend.store import InventoryStore
+from distinv.store.inventory_store import InventoryStore
 from distinv.testing.fuzzing.inputs import workbooks
 from distinv.testing.fuzzing.inputs.mutation import BYTES_MAX, EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target

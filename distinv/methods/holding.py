@@ -15,8 +15,8 @@ from distinv.api.hold_attempts import HoldAttempt
 from distinv.model import MAIN, Lines, Reservation
 
 if TYPE_CHECKING:  # These modules import this one.
-    from distinv.frontend.async_methods import AsyncMethods
-    from distinv.frontend.blocking_methods import BlockingInventory
+    from distinv.methods.async_methods import AsyncMethods
+    from distinv.methods.blocking_methods import BlockingInventory
 
 
 @asynccontextmanager

@@ -16,8 +16,8 @@ from uuid import UUID
 
 from distinv.api.arguments import text_id
 from distinv.api.values import RejectionError
-from distinv.frontend.async_methods import AsyncMethods
 from distinv.layout import Layout
+from distinv.methods.async_methods import AsyncMethods
 from distinv.model import (
     Change,
     Count,

@@ -21,8 +21,6 @@ from distinv.api.watching import Watch
 from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.errors import ConfigError, InvalidRequest, StorageError
-from distinv.frontend.blocking_methods import BlockingInventory
-from distinv.frontend.store_clock import StoreClock, system_clock_us
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.file import sharing_advice
@@ -30,7 +28,9 @@ from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.inventory.protocol.rules import LIMITS, check_text
+from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Digest, Receipt
+from distinv.store.clock import StoreClock, system_clock_us
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,

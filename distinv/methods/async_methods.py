@@ -18,7 +18,7 @@ from distinv.api.arguments import (
 from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
 from distinv.api.cursors import cursor_of
-from distinv.frontend import holding
+from distinv.methods import holding
 from distinv.model import (
     MAIN,
     AttributeValue,

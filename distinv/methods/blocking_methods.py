@@ -23,9 +23,9 @@ from distinv.api.cursors import cursor_of
 from distinv.api.values import (
     RejectionError,
 )
-from distinv.frontend import holding
-from distinv.frontend.methods import AsyncInventory
 from distinv.layout import Layout
+from distinv.methods import holding
+from distinv.methods.async_inventory import AsyncInventory
 from distinv.model import (
     MAIN,
     AttributeValue,

@@ -1,1 +1,0 @@
-"""The public methods of all clients, which combine `api` and `files`, and `InventoryStore`."""

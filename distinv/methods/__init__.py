@@ -1,0 +1,1 @@
+"""The public methods that all clients and the store share, which combine `api` and `files`."""

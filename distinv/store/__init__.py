@@ -1,0 +1,1 @@
+"""`InventoryStore`, an inventory in one SQLite file, which needs no server."""
