@@ -10,9 +10,11 @@ import tempfile
 from collections.abc import Generator
 from contextlib import suppress
 
-import loopback_guard
 import pytest
 from hypothesis import HealthCheck, settings
+from support import loopback_guard
+
+pytest_plugins = ["support.virtual_time"]
 
 settings.register_profile(
     "same-every-time", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]

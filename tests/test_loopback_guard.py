@@ -4,8 +4,8 @@ import socket
 import sys
 from types import SimpleNamespace
 
-import loopback_guard
 import pytest
+from support import loopback_guard
 
 SOCKET = SimpleNamespace(family=socket.AF_INET, getsockopt=lambda *_: bytes(4))
 

@@ -6,7 +6,7 @@ import asyncio
 import selectors
 
 
-class _JumpingSelector(selectors.DefaultSelector):
+class JumpingSelector(selectors.DefaultSelector):
     """A selector that advances virtual time instead of waiting for a timeout."""
 
     def __init__(self) -> None:
@@ -22,12 +22,14 @@ class _JumpingSelector(selectors.DefaultSelector):
         return ready
 
 
-class _JumpingLoop(asyncio.SelectorEventLoop):
+class JumpingLoop(asyncio.SelectorEventLoop):
+    """An event loop that takes its time from a `JumpingSelector`."""
+
     _clock_resolution: float
 
-    def __init__(self) -> None:
-        self._jumping = _JumpingSelector()
-        super().__init__(self._jumping)
+    def __init__(self, selector: JumpingSelector) -> None:
+        self._jumping = selector
+        super().__init__(selector)
 
     def time(self) -> float:
         return self._jumping.now_s
@@ -40,4 +42,4 @@ def jumping_loop() -> asyncio.AbstractEventLoop:
     pytest-asyncio's `pytest_asyncio_loop_factories` hook. The clock behaves as described for
     `jumping_clock`.
     """
-    return _JumpingLoop()
+    return JumpingLoop(JumpingSelector())

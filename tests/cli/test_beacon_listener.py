@@ -10,6 +10,7 @@ from types import ModuleType
 import anyio
 import pytest
 from attrs import evolve
+from support.polling import eventually
 
 from distinv.cli.doctor.beacon_listener import BeaconListener, closed_addresses
 from distinv.config import Config, lan
@@ -124,12 +125,6 @@ def test_listener_memory_is_bounded_under_a_flood() -> None:
     for port in range(1, 1_000):
         listener.receive((sealed[0], ("10.0.0.9", port)))
     assert len(listener.notices) == lan().limits.notices_max
-
-
-async def eventually(condition: Callable[[], bool]) -> None:
-    with anyio.fail_after(DEADLINE_S):
-        while not condition():
-            await anyio.sleep(0.005)
 
 
 async def test_listeners_share_the_beacon_port() -> None:

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 from attrs import evolve, fields
 from command_line import CommandLine
+from support.polling import eventually
 
 from distinv import Rejected
 from distinv.cli.cluster import status
@@ -107,8 +108,7 @@ async def test_gauges_show_each_limit_that_is_set() -> None:
             await client.ship({"A": 1}, idempotency_key=key)
         await client.open_count()
         with anyio.fail_after(30):
-            while not value("distinv_limit_used", {"limit": "counts_max"}):
-                await anyio.sleep(0.05)
+            await eventually(lambda: value("distinv_limit_used", {"limit": "counts_max"}))
         assert {
             name: [value(f"distinv_limit_{gauge}", {"limit": name}) for gauge in ("used", "max")]
             for name in ("keys_max", "reservations_max", "counts_max", "locations_max")

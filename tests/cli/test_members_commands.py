@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from types import SimpleNamespace
@@ -12,12 +11,11 @@ import pytest
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 from attrs import frozen
 from command_line import CommandLine, Ran
+from support.polling import eventually_blocking
 
 from distinv.cli.cluster.members import wait_for_successor
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
-
-DEADLINE_S = 60.0
 
 
 @frozen
@@ -38,12 +36,6 @@ class Cluster:
             for each in self.servers()
             if (each["role"], each["votes"]) == (role, votes)
         ]
-
-    def eventually(self, condition: Callable[[], bool]) -> None:
-        """Poll until the condition holds, or fail at the deadline."""
-        end = time.monotonic() + DEADLINE_S
-        while not condition():
-            assert time.monotonic() < end, self.run("status").out
 
     def settled(self) -> bool:
         return len(self.named("leader")) == 1 and len(self.named("follower")) == 2
@@ -71,7 +63,7 @@ def four(quick_program: tuple[str, str]) -> Iterator[Four]:
 def cluster(four: Four, capsys: pytest.CaptureFixture[str]) -> Cluster:
     portal, processes = four()
     cluster = Cluster(portal, processes, CommandLine(capsys, *processes.client_arguments))
-    cluster.eventually(cluster.settled)
+    eventually_blocking(cluster.settled)
     return cluster
 
 
@@ -138,7 +130,7 @@ async def test_hand_over_does_not_report_the_previous_leader(
 
 
 def test_hand_over_to_a_learner_is_rejected(cluster: Cluster) -> None:
-    cluster.eventually(lambda: len(cluster.named("learner", votes=False)) == 1)
+    eventually_blocking(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
     ran = cluster.run("hand-over", learner)
     assert ran.status == 2
@@ -155,7 +147,7 @@ def test_server_can_be_given_by_its_id(cluster: Cluster) -> None:
 
 def test_shrinking_to_one_voter_requires_yes(cluster: Cluster) -> None:
     """This runs after the other four-server tests, which would otherwise need new servers."""
-    cluster.eventually(lambda: len(cluster.named("learner", votes=False)) == 1)
+    eventually_blocking(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
     done = cluster.run("remove", learner, "--json")
     assert done.json == {"done": f"{learner} is no longer a voter"}
@@ -175,7 +167,7 @@ def test_shrinking_to_one_voter_requires_yes(cluster: Cluster) -> None:
     assert done.out == f"{leaving} has left the cluster and is stopping\n"
     process = cluster.processes[leaving]
     assert cluster.portal.call(process.wait_ended) == 0
-    cluster.eventually(lambda: len(cluster.named("leader")) == 1)
+    eventually_blocking(lambda: len(cluster.named("leader")) == 1)
     assert cluster.named("follower") == []
 
 

@@ -21,7 +21,7 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 from attrs import evolve
 from client_shop import Shop
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import Cluster, sync
 from distinv._util.threads import _ThreadSignal

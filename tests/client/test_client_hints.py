@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from client_world import CLIENT_ADDRESS, MILLISECOND, SECOND, World
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import Ballot, NodeId
 from distinv.transport.api import Address

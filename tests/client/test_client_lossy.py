@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 from client_world import MILLISECOND, SECOND, FakeServer, World
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import NodeId
 from distinv.errors import OutcomeUnknown, Unavailable

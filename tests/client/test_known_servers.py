@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-import anyio
 import pytest
 from client_shop import Shop
+from support.polling import eventually
 
 from distinv.client.client import InventoryClient
 from distinv.client.routing.servers import Server
@@ -25,12 +23,6 @@ def anyio_backend(request):
     return jumping_clock(request.param)
 
 
-async def until(holds: Callable[[], bool]) -> None:
-    with anyio.fail_after(TIMEOUT_S):
-        while not holds():
-            await anyio.sleep(0.005)
-
-
 def named(inventory: InventoryClient) -> dict[str, KnownServer]:
     return {each.name: each for each in inventory.servers}
 
@@ -40,7 +32,7 @@ async def test_server_list_reflects_crash_and_restart() -> None:
         await inventory.put_item("a")
         leader = await cluster.leader()
         (dies, _) = await cluster.followers()
-        await until(lambda: len(named(inventory)) == 3)
+        await eventually(lambda: len(named(inventory)) == 3)
         assert [each.votes for each in inventory.servers] == [True] * 3
         assert sorted(each.role for each in inventory.servers) == ["follower", "follower", "leader"]
         home = named(inventory)[leader.name]
@@ -48,10 +40,10 @@ async def test_server_list_reflects_crash_and_restart() -> None:
         assert home.address == leader.address
         assert not named(inventory)[dies.name].home
         await cluster.crash(dies)
-        await until(lambda: not named(inventory)[dies.name].reachable)
+        await eventually(lambda: not named(inventory)[dies.name].reachable)
         assert named(inventory)[dies.name].votes
         await cluster.restart(dies)
-        await until(lambda: named(inventory)[dies.name].role == "follower")
+        await eventually(lambda: named(inventory)[dies.name].role == "follower")
         assert [each.no_quorum_us for each in inventory.servers] == [0, 0, 0]
 
 

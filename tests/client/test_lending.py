@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 from attrs import evolve
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import Cluster, sync
 from distinv.client import attempts, lending

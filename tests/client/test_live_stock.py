@@ -9,7 +9,8 @@ from random import Random
 import anyio
 import pytest
 from attrs import evolve
-from sweeps import sweep
+from support.polling import eventually
+from support.sweeps import sweep
 
 from distinv import (
     ConfigError,
@@ -36,12 +37,6 @@ pytestmark = pytest.mark.anyio
 @pytest.fixture(params=["asyncio", "trio"])
 def anyio_backend(request):
     return jumping_clock(request.param)
-
-
-async def until(condition):
-    with anyio.fail_after(120):
-        while not condition():
-            await anyio.sleep(0.05)
 
 
 def any_call(random):
@@ -107,16 +102,16 @@ async def test_live_stock_starts_before_servers_and_survives_outage(lost):
             with pytest.raises(Unavailable):
                 await stock.wait(timeout=15)
             await shop.start(*shop.servers)
-            await until(lambda: stock.is_current)
+            await eventually(lambda: stock.is_current)
             for server in shop.servers[:lost]:
                 await shop.crash(server)
-            await until(lambda: not stock.is_current)
+            await eventually(lambda: not stock.is_current)
             await anyio.sleep(20)
             assert (stock.available("MUG"), stock.is_current) == (5, False)
             await shop.start(*shop.servers[:lost])
             await stock.wait((await client.ship({"MUG": 1})).seq)
             assert stock.level("MUG").on_hand == 4
-            await until(lambda: stock.is_current)
+            await eventually(lambda: stock.is_current)
             with pytest.raises(UnknownItem):
                 stock.available("CUP")
             with pytest.raises(UnknownLocation):
@@ -149,12 +144,12 @@ async def test_live_stock_raises_while_credential_is_revoked():
         shop.client("page", key=credential) as reader,
         LiveStock(reader) as stock,
     ):
-        await until(lambda: stock.is_current)
+        await eventually(lambda: stock.is_current)
         await boss.revoke_credentials("page")
         with pytest.raises(PermissionDenied, match="revoked"):
             await stock.wait(1)
         await boss.allow_credentials("page")
-        await until(lambda: stock.is_current)
+        await eventually(lambda: stock.is_current)
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])

@@ -7,7 +7,7 @@ from itertools import permutations
 import pytest
 from core_harness import CLUSTER_ID, MS, CoreCluster, Server, voter_set
 from random_faults import RandomFaults
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.core import events
 from distinv.core.events import ServerState

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 from bootstrap_harness import MS, BootstrapHarness, Conditions
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.core.bootstrap import Bootstrap, ProposalChosen, SendResponse, odd_voters
 from distinv.core.quorum import is_quorum

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 from core_harness import CoreCluster, log_of
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import Prepare, Promise, PullReply

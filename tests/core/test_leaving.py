@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from core_harness import MS, CoreCluster, Server
-from sweeps import sweep
+from support.sweeps import sweep
 from test_reconfiguration import running_cluster, voters_of
 from test_reconfiguration_under_load import repeat_every, write_as_clients_do
 

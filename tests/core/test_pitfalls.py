@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 from core_harness import MS, CoreCluster, Server, command
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.core import events, votes
 from distinv.election.api import ElectionFactory

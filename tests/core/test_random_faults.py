@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import pytest
 from random_faults import RandomFaults
-from sweeps import sweep
+from support.sweeps import sweep
 
 
 @pytest.mark.parametrize("seed", sweep([*range(40), 345, 548], default=4))

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from core_harness import MS, CoreCluster, Server
-from sweeps import sweep
+from support.sweeps import sweep
 from test_reconfiguration import QUICK, propose, running_cluster, voters_of
 
 from distinv.config import Timing

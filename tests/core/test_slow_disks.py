@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 from core_harness import MS, CoreCluster, Server
 from core_harness_server import EPOCH_US
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.config import Timing
 from distinv.core import events

@@ -15,7 +15,7 @@ from pathlib import Path
 import anyio
 import pytest
 from documents import DOCS, blocks
-from prepared_stores import copy_store
+from support.prepared_stores import copy_store
 
 from distinv import InventoryStore, StaleVersion, UnknownItem
 from distinv.api.backend import backend_of

@@ -16,7 +16,7 @@ import pytest
 from attrs import evolve
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from sweeps import sweep
+from support.sweeps import sweep
 
 import distinv
 from distinv.entry import HASH_BYTES, Ballot, Entry

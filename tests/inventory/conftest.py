@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from inventory_kit import CheckedStore, open_shop
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from hypothesis.stateful import (
 )
 from inventory_kit import Clock
 from reference_model_kit import LIMITS, Workload, reworded
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import InventoryStore, calls
 from distinv.errors import DistinvError

@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 from inventory_kit import Clock
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import DistinvError, InventoryStore, Line, calls
 from distinv.model import datetime_of

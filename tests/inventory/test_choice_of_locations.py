@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from inventory_kit import CheckedStore, open_shop
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 from distinv import (
     IdempotencyKeyReused,

@@ -14,7 +14,7 @@ import anyio
 import pytest
 from attrs import evolve
 from reference_model_kit import LIMITS, Workload, reworded
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import InventoryClient, config
 from distinv.api.backend import backend_of

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 from distinv import InventoryStore
 from distinv.api.backend import backend_of

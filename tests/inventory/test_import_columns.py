@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 from distinv import AnswerNeeded, InventoryStore, Question
 from distinv.files.suggesting.evidence import CHUNK_ROWS

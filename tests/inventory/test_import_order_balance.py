@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from sweeps import sweep
+from support.sweeps import sweep
 from test_import_orders import PLAIN, STATUS, UNDERSTOOD, WEEKS_US, Shop, counts
 
 from distinv import Layout, calls

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from inventory_kit import Clock, intercept
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import ImportReport, InventoryStore, StatusCount, calls
 from distinv.api.backend import backend_of

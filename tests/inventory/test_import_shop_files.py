@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from inventory_kit import CheckedStore
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 from distinv.errors import InvalidRequest
 from distinv.model import LevelChange

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, Log, outcome
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import Limits, calls
 from distinv.api import query_builders

@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 from inventory_kit import Log, outcome
 from reference_model_kit import LIMITS, Workload
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.api.values import receipt_of, rejection_error
 from distinv.inventory.protocol.commands import Command

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, Log, outcome
-from random_commands import OPENING, RandomCommands
-from sweeps import sweep
+from support.random_commands import OPENING, RandomCommands
+from support.sweeps import sweep
 
 from distinv import calls
 from distinv.config import Limits

@@ -11,7 +11,7 @@ import pytest
 from attrs import evolve
 from inventory_kit import START_US, Log, outcome
 from reference_model_kit import LIMITS, Workload
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.api import query_builders
 from distinv.api.watching import Watch

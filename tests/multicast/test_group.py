@@ -14,7 +14,7 @@ from random import Random
 
 import pytest
 from attrs import evolve
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId

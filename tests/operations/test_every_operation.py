@@ -17,7 +17,7 @@ from random import Random
 import httpx
 import msgspec
 import pytest
-from prepared_stores import prepared
+from support.prepared_stores import prepared
 
 from distinv import InvalidRequest, InventoryStore, PartitionedClient, Refused
 from distinv.api import calls, query_builders

@@ -14,9 +14,9 @@ import msgspec
 import pytest
 from any_release_machine import observe
 from anyio.streams.buffered import BufferedByteReceiveStream
-from random_commands import OPENING, RandomCommands
 from released import RELEASES, extract
-from sweeps import sweep
+from support.random_commands import OPENING, RandomCommands
+from support.sweeps import sweep
 
 import distinv
 from distinv import calls

@@ -7,7 +7,9 @@ from contextlib import closing
 
 import anyio
 from attrs import evolve
-from cluster_kit import MemoryCluster, eventually, with_timing
+from support.configs import with_timing
+from support.file_cluster import FileCluster
+from support.polling import eventually
 
 from distinv.config import SECOND
 from distinv.runtime import driver
@@ -20,8 +22,8 @@ def short_log(directory, *, shared=False, expect=3):
     config = evolve(config, limits=evolve(config.limits, log_keep_entries=4))
     if shared:
         log = MemoryLogService(lambda: driver.calendar_us()).open
-        return MemoryCluster(directory, None, config=config, log=log)
-    return MemoryCluster(directory, expect, config=config)
+        return FileCluster(directory, None, config=config, log=log)
+    return FileCluster(directory, expect, config=config)
 
 
 async def stock(client, server):

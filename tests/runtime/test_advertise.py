@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from cluster_kit import MemoryCluster, eventually, running
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv import Cluster, ConfigError
 from distinv.sharedlog.memory import MemoryLogService
@@ -23,7 +24,7 @@ def anyio_backend() -> str:
 
 
 @pytest.fixture
-def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MemoryCluster:
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FileCluster:
     """A container-like network: servers connect directly, and clients only through the host."""
     carry, outside = MemoryNetwork._carry, {inner: outer for outer, inner in PUBLISHED.items()}
 
@@ -35,14 +36,14 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MemoryCluster:
             carry(self, source, PUBLISHED[target], data)
 
     monkeypatch.setattr(MemoryNetwork, "_carry", translate)
-    return MemoryCluster(tmp_path, log=MemoryLogService().open, insecure=True, storage="memory")
+    return FileCluster(tmp_path, log=MemoryLogService().open, insecure=True, storage="memory")
 
 
 def listed(server: Cluster) -> list[Address]:
     return [each.address for each in server.status().servers if each.address is not None]
 
 
-async def test_client_fails_over_to_the_advertised_address(shop: MemoryCluster) -> None:
+async def test_client_fails_over_to_the_advertised_address(shop: FileCluster) -> None:
     first, second = (
         shop.server(n, bind=inner[0], advertise=f"{host}:{port}")
         for n, ((host, port), inner) in enumerate(PUBLISHED.items())
@@ -58,7 +59,7 @@ async def test_client_fails_over_to_the_advertised_address(shop: MemoryCluster) 
             assert (await till.receive({"MUG": 1})).seq == 2
 
 
-async def test_advertised_port_defaults_to_the_bound_one(shop: MemoryCluster) -> None:
+async def test_advertised_port_defaults_to_the_bound_one(shop: FileCluster) -> None:
     first, second = shop.server(0), shop.server(1, bind=":4800", advertise="192.0.2.1")
     async with running(first, second):
         await eventually(lambda: bool(listed(first)))
@@ -66,7 +67,7 @@ async def test_advertised_port_defaults_to_the_bound_one(shop: MemoryCluster) ->
 
 
 async def test_server_with_advertised_address_does_not_fall_back_to_a_free_port(
-    shop: MemoryCluster,
+    shop: FileCluster,
 ) -> None:
     async with shop.server(0):
         with pytest.raises(ConfigError, match="is in use"):
@@ -85,7 +86,7 @@ async def test_server_with_advertised_address_does_not_fall_back_to_a_free_port(
     ],
 )
 async def test_invalid_advertise_address_is_rejected(
-    shop: MemoryCluster, settings: dict[str, object], error: str
+    shop: FileCluster, settings: dict[str, object], error: str
 ) -> None:
     with pytest.raises(ConfigError, match=error):
         await shop.server(0, **settings).__aenter__()

@@ -9,7 +9,8 @@ from typing import Any
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, running
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S
 
 from distinv.errors import ConfigError, StorageError
 from distinv.runtime import archive as module
@@ -182,7 +183,7 @@ def test_disk_error_during_archiving_raises_storage_error(
 async def test_startup_finishes_interrupted_archiving(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,):
         old = server.status().cluster_id
     data_dir = tmp_path / "node-0"
@@ -209,7 +210,7 @@ async def test_startup_finishes_interrupted_archiving(
 
 @pytest.mark.anyio
 async def test_recovery_leaves_archives_in_the_old_directory(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("MUG")
     data_dir = tmp_path / "node-0"

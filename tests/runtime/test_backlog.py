@@ -10,14 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import (
-    NEVER_FLUSHES,
-    MemoryCluster,
-    eventually,
-    followers_of,
-    leader_of,
-    running,
-)
+from support.configs import NEVER_FLUSHES
+from support.file_cluster import FileCluster, followers_of, leader_of, running
+from support.polling import eventually
 
 from distinv import Cluster
 from distinv.cli.main import main
@@ -50,7 +45,7 @@ async def selling(
     folder: Path, count: int, **settings: Any
 ) -> AsyncIterator[tuple[list[Cluster], Any]]:
     """Yield servers that have applied `SEQ` commands without flushing, and their client."""
-    shop = MemoryCluster(folder, expect=count, config=NEVER_FLUSHES, **settings)
+    shop = FileCluster(folder, expect=count, config=NEVER_FLUSHES, **settings)
     async with running(*map(shop.server, range(count))) as servers, shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 10})
@@ -163,7 +158,7 @@ async def test_verify_detects_that_the_shared_log_lost_a_recent_record(tmp_path:
 async def test_restart_without_a_leader_keeps_the_record_of_applied_entries(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
-    async with MemoryCluster(directory.parent).server(0) as alone:
+    async with FileCluster(directory.parent).server(0) as alone:
         assert alone._engine.machine.seq == 0
         assert back_up(directory, tmp_path / "backup").seq == SEQ
 
@@ -174,5 +169,5 @@ async def test_server_overwrites_an_applied_file_from_another_cluster(tmp_path: 
     blank = tmp_path / "blank" / "node-0"
     blank.mkdir(parents=True)
     shutil.copy(tmp_path / "node-0" / "applied", blank)
-    async with MemoryCluster(blank.parent).server(0):
+    async with FileCluster(blank.parent).server(0):
         assert read_mark(blank) == (0, bytes(16))

@@ -13,8 +13,10 @@ from typing import Any
 import anyio
 import anyio.to_thread
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, real_time, running
-from sweeps import sweep
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S, eventually
+from support.sweeps import sweep
+from support.virtual_time import real_time
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
@@ -30,7 +32,7 @@ def anyio_backend(virtual_time: object) -> object:
     return virtual_time
 
 
-async def sold_some(shop: MemoryCluster) -> str:
+async def sold_some(shop: FileCluster) -> str:
     """Run a few commands on three servers, and return the inventory digest."""
     async with running(shop.server(0), shop.server(1), shop.server(2)), shop.client() as till:
         await till.put_item("a")
@@ -40,11 +42,11 @@ async def sold_some(shop: MemoryCluster) -> str:
 
 
 async def test_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     digest = await sold_some(shop)
     saved = back_up(tmp_path / "node-1", tmp_path / "backup.sqlite3")
     assert (saved.cluster_name, saved.digest) == ("shop", digest)
-    new = MemoryCluster(tmp_path / "new", expect=1)
+    new = FileCluster(tmp_path / "new", expect=1)
     found = restore(tmp_path / "backup.sqlite3", tmp_path / "new" / "node-0")
     assert (found.digest, found.position, found.seq) == (saved.digest, saved.position, saved.seq)
     async with running(new.server(0), new.server(1)) as servers, new.client() as till:
@@ -53,15 +55,16 @@ async def test_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Pa
         assert again.replayed
         await till.ship({"a": 7})
         with anyio.fail_after(DEADLINE_S):
-            while servers[1].status().state_digest != servers[0].status().state_digest:
-                await anyio.sleep(0.002)
+            await eventually(
+                lambda: servers[1].status().state_digest == servers[0].status().state_digest
+            )
     async with running(new.server(0)), new.client() as till:
         assert await till.available("a") == 0
 
 
 @real_time
 async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 1})
@@ -70,7 +73,7 @@ async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
 
 
 async def test_recovery_from_one_server_keeps_all_its_data(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     digest = await sold_some(shop)
     old = shop.server(2)
     async with old:
@@ -85,7 +88,7 @@ async def test_recovery_from_one_server_keeps_all_its_data(tmp_path: Path) -> No
         recover(tmp_path / "node-2")
 
 
-async def make_lagging_store(shop: MemoryCluster, node: Path) -> str:
+async def make_lagging_store(shop: FileCluster, node: Path) -> str:
     """Leave a server whose store lags its journal, and return the digest of the full log."""
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
@@ -101,7 +104,7 @@ async def make_lagging_store(shop: MemoryCluster, node: Path) -> str:
 
 
 async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     digest = await make_lagging_store(shop, node)
     seen = inspect(node)
     assert (seen.seq, seen.cluster_name) == (1, "shop")
@@ -111,7 +114,7 @@ async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path
 
 
 async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
     for file in node.glob("store.sqlite3*"):
@@ -123,7 +126,7 @@ async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path
 
 async def test_recover_rejects_a_store_that_differs_from_the_journal(tmp_path: Path) -> None:
     """Both are in term 1, but the store comes from a cluster with a different history."""
-    one, other = MemoryCluster(tmp_path / "one", expect=1), MemoryCluster(tmp_path / "b", expect=1)
+    one, other = FileCluster(tmp_path / "one", expect=1), FileCluster(tmp_path / "b", expect=1)
     await make_lagging_store(one, tmp_path / "one" / "node-0")
     async with running(other.server(0)), other.client() as till:
         await till.put_item("b")
@@ -159,7 +162,7 @@ class Switch:
         return counted
 
 
-async def assert_server_does_not_start(shop: MemoryCluster, node: Path) -> None:
+async def assert_server_does_not_start(shop: FileCluster, node: Path) -> None:
     """Assert that a server does not start between the two renames, when it would have no data."""
     with pytest.raises(ConfigError, match=r"was interrupted.*`distinv recover --data .*` again"):
         await shop.server(0).__aenter__()
@@ -175,7 +178,7 @@ async def test_recovery_resumes_after_interruption_at_any_step(
     error: BaseException, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This includes a crash between the two renames, which leaves two directories."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     digest = await make_lagging_store(shop, node)
     kept, aside = tmp_path / "kept", tmp_path / "node-0.before-recovery"
     shutil.copytree(node, kept)
@@ -208,9 +211,9 @@ async def test_recovery_resumes_after_interruption_at_any_step(
     assert between, "no run stopped between the two renames"
 
 
-async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[MemoryCluster, Path]:
+async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[FileCluster, Path]:
     """Run a recovery of `node-0` that stops between its two renames."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     with patch.context() as during:
         rename = Path.rename
@@ -253,7 +256,7 @@ async def test_recovery_replaces_a_directory_with_only_a_lock_file(
 
 async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
     """`sudo distinv recover` must not leave a root-owned, world-readable directory."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     owner = 65_534 if os.geteuid() == 0 else os.geteuid()
     if owner != os.geteuid():
@@ -267,7 +270,7 @@ async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
 
 
 async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     os.mkfifo(node / "pipe")
     (node / "nowhere").symlink_to("gone")
@@ -278,7 +281,7 @@ async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
 async def test_mount_point_is_rejected_before_anything_is_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     back_up(node, tmp_path / "backup")
     before = sorted(tmp_path.iterdir())
@@ -290,7 +293,7 @@ async def test_mount_point_is_rejected_before_anything_is_copied(
 
 
 async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     shutil.rmtree(node / "journal")
     for rescue in (inspect, recover):
@@ -302,7 +305,7 @@ async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path)
 
 async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
     """This includes an unrelated FILE.part and a dangling symbolic link."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     (tmp_path / "backup.part").write_text("precious")
     (tmp_path / "link").symlink_to("nowhere")
@@ -318,7 +321,7 @@ async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
 async def test_backup_keeps_a_file_created_while_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
 
     def no_links(source: Path, target: Path) -> None:
@@ -337,7 +340,7 @@ async def test_backup_keeps_a_file_created_while_it_runs(
 
 async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     """A backup that cannot be restored must not be reported as successful."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     store = node / "store.sqlite3"
     data = bytearray(store.read_bytes())
@@ -350,7 +353,7 @@ async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
 
 async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> None:
     """An operator's own copies must not be mistaken for temporary directories."""
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     back_up(node, tmp_path / "backup")
     own = [tmp_path / f"node-{end}" for end in ("0.copy", "0.recovered", "9.unfinished")]
@@ -364,7 +367,7 @@ async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> N
 
 
 async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path) -> None:
-    shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
+    shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     (node / "store.sqlite3").rename(node / "store.sqlite3-install")
     (node / "store.sqlite3").write_bytes(b"torn")
@@ -377,7 +380,7 @@ async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path
 
 
 async def test_backup_and_restore_reject_invalid_sources_and_targets(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass
     node, backup = tmp_path / "node-0", tmp_path / "backup"
@@ -399,7 +402,7 @@ async def test_backup_and_restore_reject_invalid_sources_and_targets(tmp_path: P
 
 
 async def test_running_server_cannot_be_recovered(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         with pytest.raises(StorageError, match="in use"):
             recover(tmp_path / "node-0")

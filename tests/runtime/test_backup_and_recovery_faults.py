@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import MemoryCluster, running
+from support.file_cluster import FileCluster, running
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database import check, snapshot
@@ -36,7 +36,7 @@ def anyio_backend(virtual_time: object) -> object:
 @pytest.fixture
 async def node(anyio_backend: str, tmp_path: Path) -> Path:
     """The data directory of a server that stopped at seq 2."""
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 10})
@@ -91,7 +91,7 @@ async def test_server_rechecks_for_a_recovery_after_locking(
         at_rename(during, "whole", stop)
         during.setattr(Journal, "recover", meanwhile)
         with pytest.raises(ConfigError, match="was interrupted"):
-            await MemoryCluster(node.parent, expect=1).server(0).__aenter__()
+            await FileCluster(node.parent, expect=1).server(0).__aenter__()
     assert begun
     assert not (node / "store.sqlite3").exists(), "the server must not create a store"
     with pytest.raises(ConfigError, match=r"Stop the server, move .* elsewhere"):
@@ -164,7 +164,7 @@ async def test_inspect_does_not_modify_the_directory(node: Path, tmp_path: Path)
     (node / "lock").unlink()
     assert inspect(node).seq == 2
     assert not (node / "lock").exists()
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         with pytest.raises(StorageError, match=r"in use by a running server \(pid \d+\)"):
             inspect(node)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from anyio.from_thread import start_blocking_portal
-from cluster_kit import config_of_its_own
+from support.configs import config_of_its_own
 
 from distinv import Cluster
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, UnknownItem

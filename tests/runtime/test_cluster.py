@@ -11,16 +11,10 @@ from typing import Any
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import (
-    DEADLINE_S,
-    MemoryCluster,
-    both_loops,
-    followers_of,
-    leader_of,
-    real_time,
-    running,
-    with_timing,
-)
+from support.configs import with_timing
+from support.file_cluster import FileCluster, followers_of, leader_of, running
+from support.polling import DEADLINE_S
+from support.virtual_time import both_loops, real_time
 
 from distinv import (
     ConfigError,
@@ -64,7 +58,7 @@ async def converged(client: InventoryClient, count: int) -> list[StatusReply]:
 
 
 async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast: str) -> None:
-    shop = MemoryCluster(tmp_path, multicast=multicast)
+    shop = FileCluster(tmp_path, multicast=multicast)
     async with running(*(shop.server(number) for number in range(3))) as servers:
         assert len({server.leader for server in servers}) == 1
         assert leader_of(servers).leader == leader_of(servers).node_id
@@ -88,7 +82,7 @@ async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast:
 async def test_stop_transfers_leadership_and_service_continues(
     tmp_path: Path, multicast: str
 ) -> None:
-    shop = MemoryCluster(tmp_path, multicast=multicast)
+    shop = FileCluster(tmp_path, multicast=multicast)
     async with running(*(shop.server(number) for number in range(3))) as servers:
         old = leader_of(servers)
         async with shop.client() as inventory:
@@ -105,7 +99,7 @@ async def test_stop_transfers_leadership_and_service_continues(
 async def test_restarted_server_keeps_its_id_and_catches_up(tmp_path: Path, multicast: str) -> None:
     """The leader caches no entries, so it reads the missing ones from its journal."""
     config = evolve(quick(), limits=evolve(quick().limits, log_cache_bytes=1))
-    shop = MemoryCluster(tmp_path, multicast=multicast, config=config)
+    shop = FileCluster(tmp_path, multicast=multicast, config=config)
     first, second, client = shop.server(0), shop.server(1), shop.client()
     async with first, second, client as inventory:
         async with running(shop.server(2)) as (third,):
@@ -120,7 +114,7 @@ async def test_restarted_server_keeps_its_id_and_catches_up(tmp_path: Path, mult
 
 
 async def test_store_survives_a_restart(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
         await inventory.receive({"a": 5})
@@ -131,7 +125,7 @@ async def test_store_survives_a_restart(tmp_path: Path) -> None:
 
 async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast: str) -> None:
     # Use memory storage, because slow syncs would abort the transfer.
-    shop = MemoryCluster(tmp_path, multicast=multicast, storage="memory")
+    shop = FileCluster(tmp_path, multicast=multicast, storage="memory")
     async with running(*(shop.server(number) for number in range(3))) as servers:
         leader = leader_of(servers)
         target = next(followers_of(servers))
@@ -149,7 +143,7 @@ async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast:
 
 @both_loops
 async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     server = shop.server(0)
     with pytest.raises(ConfigError, match="has not been entered"):
         await server.ready()
@@ -168,7 +162,7 @@ async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
 
 @both_loops
 async def test_serve_returns_when_the_server_is_stopped(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,), anyio.create_task_group() as group:
         group.start_soon(server.serve)
         await server.stop()
@@ -205,7 +199,7 @@ async def test_failing_disk_stops_only_its_own_server(
         disks.append(FailingStorage(context))
         return disks[-1]
 
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     async with running(
         shop.server(0), shop.server(1), shop.server(2, storage=open_disk)
     ) as servers:
@@ -248,7 +242,7 @@ async def test_leader_with_hanging_disk_steps_down(tmp_path: Path) -> None:
         return disks[context.data_dir.name]
 
     config = with_timing(quick(), disk_stall_us=100_000)
-    shop = MemoryCluster(tmp_path, storage=open_disk, config=config)
+    shop = FileCluster(tmp_path, storage=open_disk, config=config)
     async with running(*(shop.server(number) for number in range(3))) as servers:
         slow = leader_of(servers)
         async with shop.client() as inventory:
@@ -271,7 +265,7 @@ async def test_unreported_failure_is_raised_on_context_exit(tmp_path: Path) -> N
         disks.append(FailingStorage(context))
         return disks[-1]
 
-    shop = MemoryCluster(tmp_path, expect=1, storage=open_disk)
+    shop = FileCluster(tmp_path, expect=1, storage=open_disk)
 
     async def leave_after_the_failure() -> None:
         async with running(shop.server(0)) as (server,):
@@ -288,7 +282,7 @@ async def test_unreported_failure_is_raised_on_context_exit(tmp_path: Path) -> N
 
 @both_loops
 async def test_broken_invariant_stops_the_server_with_a_clear_error(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,):
 
         def break_a_rule(now: int) -> None:
@@ -345,7 +339,7 @@ async def test_observers_receive_events_and_their_errors_are_contained(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     plugin = Watching()
-    shop = MemoryCluster(tmp_path, expect=1, plugins=[plugin])
+    shop = FileCluster(tmp_path, expect=1, plugins=[plugin])
     with caplog.at_level(logging.INFO, "distinv"):
         async with running(shop.server(0)) as (server,), shop.client() as inventory:
             await inventory.put_item("a")
@@ -371,7 +365,7 @@ class FloodingTransport(MemoryTransport):
 async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
     config = quick()
     config = evolve(config, limits=evolve(config.limits, inbox_datagrams=100))
-    shop = MemoryCluster(tmp_path, expect=1, config=config)
+    shop = FileCluster(tmp_path, expect=1, config=config)
 
     async def flooding(context: TransportContext) -> FloodingTransport:
         made = await shop.network.open_transport(context)
@@ -391,7 +385,7 @@ async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
 async def test_leader_transfers_leadership_when_its_task_is_cancelled(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     with caplog.at_level(logging.INFO, "distinv"):
         async with shop.server(0) as first, shop.server(1) as second:
             with anyio.CancelScope() as scope:
@@ -415,7 +409,7 @@ async def test_leader_transfers_leadership_when_its_task_is_cancelled(
 async def test_journal_uses_the_configured_segment_size(tmp_path: Path) -> None:
     for size in (64 << 10, 16 << 10):  # The size may change between two runs.
         config = evolve(quick(), limits=evolve(quick().limits, journal_segment_bytes=size))
-        shop = MemoryCluster(tmp_path, expect=1, config=config)
+        shop = FileCluster(tmp_path, expect=1, config=config)
         async with running(shop.server(0)), shop.client() as inventory:
             for number in range(40):
                 await inventory.put_item(f"{size}-{number}", attributes={"text": "x" * 2_000})

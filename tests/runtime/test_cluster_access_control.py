@@ -12,7 +12,8 @@ from shutil import copytree
 import anyio
 import pytest
 from anyio.abc import TaskStatus
-from cluster_kit import MemoryCluster, eventually, running
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv import (
     Cluster,
@@ -49,7 +50,7 @@ def till(name: str = "till-7", may: str = "till", key: bytes = KEY) -> Credentia
 
 
 async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
         running(*[shop.server(number) for number in range(3)]),
         shop.client("boss", key=KEY) as boss,
@@ -82,7 +83,7 @@ async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
 
 
 async def test_till_can_undo_imported_sales_but_no_other_import(tmp_path: Path) -> None:
-    shop, path = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
+    shop, path = FileCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
     async with (
         running(*[shop.server(number) for number in range(3)]),
         shop.client("boss", key=KEY) as boss,
@@ -113,7 +114,7 @@ async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path
 
 
 async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
         running(*[shop.server(number) for number in range(3)]) as servers,
         shop.client("boss", key=KEY) as boss,
@@ -154,7 +155,7 @@ async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path:
 
 async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replying() -> None:
     async with (
-        testing.MemoryCluster(key=KEY) as shop,
+        testing.FileCluster(key=KEY) as shop,
         shop.client("boss") as boss,
         shop.client("till-7", key=till()) as seller,
     ):
@@ -191,7 +192,7 @@ async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replyin
 @pytest.mark.sweep
 async def test_no_request_fails_during_a_key_rotation(tmp_path: Path) -> None:
     """The rotation takes three steps, and one server is down for part of it."""
-    shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
     old, new = key_print(KEY), key_print(NEW_KEY)
     gone = anyio.Event()
 
@@ -276,7 +277,7 @@ async def test_no_request_fails_during_a_key_rotation(tmp_path: Path) -> None:
 
 async def test_duplicate_id_is_detected_during_key_rotation(tmp_path: Path) -> None:
     """The copy has only the old key, and the original already encrypts with the new key."""
-    shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with running(shop.server(0)), shop.client("boss", key=KEY) as boss:
         await boss.put_item("MUG")
     copytree(tmp_path / "node-0", tmp_path / "node-9")
@@ -290,7 +291,7 @@ async def test_duplicate_id_is_detected_during_key_rotation(tmp_path: Path) -> N
 
 async def test_recovered_server_keeps_its_keyring(tmp_path: Path) -> None:
     """Otherwise it would accept a dropped key again."""
-    shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with (
         running(shop.server(0)),
         shop.client("boss", key=KEY) as boss,
@@ -308,7 +309,7 @@ async def test_recovered_server_keeps_its_keyring(tmp_path: Path) -> None:
 
 
 async def test_key_rotation_distinguishes_servers_with_the_same_name(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1", server_name="data")
+    shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1", server_name="data")
     async with (
         shop.server(0) as one,
         shop.server(1) as other,
@@ -324,7 +325,7 @@ async def test_key_rotation_distinguishes_servers_with_the_same_name(tmp_path: P
 
 
 async def test_revoked_client_receives_no_digest(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with (
         running(shop.server(0)),
         shop.client("boss", key=KEY) as boss,

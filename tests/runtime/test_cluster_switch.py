@@ -8,7 +8,8 @@ from typing import Any
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, eventually, leader_of, running
+from support.file_cluster import FileCluster, leader_of, running
+from support.polling import DEADLINE_S, eventually
 
 from distinv import Cluster, InvalidRequest, PermissionDenied
 from distinv.credentials import make_claims, write_credential
@@ -47,7 +48,7 @@ async def test_servers_join_the_group_when_they_switch_to_it(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "distinv")
-    shop = MemoryCluster(tmp_path, plugins=[Circle()])
+    shop = FileCluster(tmp_path, plugins=[Circle()])
     async with running(*map(shop.server, range(3))) as servers, shop.client() as client:
         await client.put_item("mug")
         for multicast in "group", "fanout", "group":
@@ -67,7 +68,7 @@ async def test_servers_keep_working_if_joining_the_group_raises(
         raise OSError("no such device")
 
     monkeypatch.setattr(MemoryTransport, "join_group", join_group)
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     async with running(*map(shop.server, range(3))), shop.client() as client:
         await client.switch(multicast="group")
         await eventually(lambda: caplog.text.count("no such device; this server will") == 3)
@@ -76,7 +77,7 @@ async def test_servers_keep_working_if_joining_the_group_raises(
 
 @pytest.mark.parametrize("how", ["restart", "recover", "restore", "restore until"])
 async def test_choice_outlives_the_cluster(tmp_path: Path, how: str) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with shop.server(0), shop.client() as client:
         await client.put_item("mug")
         receipt = await client.receive({"mug": 1})
@@ -99,7 +100,7 @@ async def test_leader_of_an_earlier_release_is_explained(
         self._admin.deny(client, request, "there is no request 'switch'")
 
     monkeypatch.setattr(SwitchRequests, "on_request", reject)
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with shop.server(0), shop.client() as client:
         with pytest.raises(InvalidRequest, match="Upgrade all servers first"):
             await client.switch(election="ring")
@@ -107,7 +108,7 @@ async def test_leader_of_an_earlier_release_is_explained(
 
 async def test_switch_needs_the_right_to_operate_and_valid_names(tmp_path: Path) -> None:
     key = bytes(range(32))
-    shop = MemoryCluster(tmp_path, expect=1, key=key)
+    shop = FileCluster(tmp_path, expect=1, key=key)
 
     def holder(may: str) -> Any:
         credential = make_credential(key, make_claims(may, may))

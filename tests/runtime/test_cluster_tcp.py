@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import config_of_its_own, followers_of, free_port, leader_of, running
+from support.configs import config_of_its_own, free_port
+from support.file_cluster import followers_of, leader_of, running
 
 from distinv import Cluster, InventoryClient, new_key
 from distinv.errors import ConfigError

@@ -9,15 +9,9 @@ from typing import Any
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import (
-    config_of_its_own,
-    eventually,
-    followers_of,
-    free_port,
-    leader_of,
-    loopback_config,
-    running,
-)
+from support.configs import config_of_its_own, free_port, loopback_config
+from support.file_cluster import followers_of, leader_of, running
+from support.polling import eventually
 
 from distinv import (
     Cluster,

@@ -8,17 +8,10 @@ from pathlib import Path
 
 import anyio
 import pytest
-from cluster_kit import (
-    DEADLINE_S,
-    MemoryCluster,
-    both_loops,
-    config_of_its_own,
-    eventually,
-    free_port,
-    real_time,
-    running,
-    with_timing,
-)
+from support.configs import config_of_its_own, free_port, with_timing
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S, eventually
+from support.virtual_time import both_loops, real_time
 
 from distinv import Cluster, Config, IdentityInUse
 from distinv.testing.cluster import CutNetwork, quick
@@ -55,7 +48,7 @@ async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Each process reports the other's address, and the original keeps running."""
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     async with (
         running(shop.server(0), shop.server(1), shop.server(2)) as servers,
         shop.client() as inventory,
@@ -80,7 +73,7 @@ async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
 
 
 async def test_duplicate_server_can_join_after_its_directory_is_emptied(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
         shutil.copytree(tmp_path / "node-0", tmp_path / "node-1")
         await startup_error(shop.server(1, config=patient(quick())))
@@ -95,7 +88,7 @@ async def test_copied_data_directory_is_usable_once_the_original_server_stops(
     tmp_path: Path,
 ) -> None:
     """A data directory can be moved to another machine, but cannot be used in two places."""
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,), shop.client() as inventory:
         await inventory.put_item("a")
         node = first.node_id
@@ -125,7 +118,7 @@ async def test_newer_of_two_servers_with_the_same_id_stops_when_they_reconnect(
 ) -> None:
     """The copy was partitioned during its identity check, so it started normally."""
     network = CutNetwork()
-    shop = MemoryCluster(
+    shop = FileCluster(
         tmp_path,
         expect=1,
         config=with_timing(quick(), beacon_us=50_000),
@@ -168,7 +161,7 @@ async def test_server_starts_even_if_discovery_cannot_listen(
     async def deaf(context: object) -> Deaf:
         return Deaf()
 
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass
     async with running(shop.server(0, discovery=deaf)) as (server,):

@@ -7,7 +7,9 @@ import shutil
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import MemoryCluster, eventually, running, with_timing
+from support.configs import with_timing
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv.config import SECOND
 from distinv.errors import CorruptLog, StorageError
@@ -32,8 +34,8 @@ def cluster_in(directory, count=3, *, shared=False, **limits):
     config = evolve(config, limits=evolve(config.limits, **limits))
     if shared:
         log = MemoryLogService(lambda: driver.calendar_us()).open
-        return MemoryCluster(directory, None, config=config, log=log)
-    return MemoryCluster(directory, count, config=config)
+        return FileCluster(directory, None, config=config, log=log)
+    return FileCluster(directory, count, config=config)
 
 
 async def deliver(client, servers):

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import config_of_its_own, free_port
+from support.configs import config_of_its_own, free_port
 
 from distinv import Cluster, InventoryClient
 from distinv.config import FaultSettings

@@ -10,7 +10,9 @@ from typing import Any
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, both_loops, eventually, with_timing
+from support.configs import with_timing
+from support.polling import DEADLINE_S, eventually
+from support.virtual_time import both_loops
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.core.bootstrap import odd_voters

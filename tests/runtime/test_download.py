@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import anyio
-import cluster_kit
 import pytest
 from attrs import evolve
-from cluster_kit import eventually, leader_of, running
+from support.file_cluster import FileCluster, leader_of, running
+from support.polling import eventually
+from support.virtual_time import both_loops
 
 from distinv import (
     ConfigError,
@@ -78,7 +79,7 @@ async def test_each_download_contains_all_acknowledged_commands(
     assert restore(info.path, tmp_path / "node").digest == info.digest
 
 
-@cluster_kit.both_loops
+@both_loops
 async def test_download_moves_to_another_server_if_the_sender_dies(tmp_path: Path) -> None:
     async with stocked() as (shop, client):
         senders: list[str] = []
@@ -186,14 +187,14 @@ async def test_full_local_disk_is_named(tmp_path: Path, monkeypatch: pytest.Monk
     assert not list(tmp_path.iterdir())
 
 
-def compacting(directory: Path) -> cluster_kit.MemoryCluster:
+def compacting(directory: Path) -> FileCluster:
     config = quick()
     config = evolve(
         config,
         limits=evolve(config.limits, log_keep_entries=2),
         timing=evolve(config.timing, compact_us=100_000, snapshot_rest_us=500_000),
     )
-    return cluster_kit.MemoryCluster(directory, config=config)
+    return FileCluster(directory, config=config)
 
 
 async def test_sender_tells_a_new_server_from_a_backup(

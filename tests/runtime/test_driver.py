@@ -11,7 +11,8 @@ from typing import Any
 import anyio
 import pytest
 from attrs import define, evolve, field
-from cluster_kit import DEADLINE_S, with_timing
+from support.configs import with_timing
+from support.polling import DEADLINE_S
 
 from distinv import Config
 from distinv.config import Limits

@@ -5,7 +5,8 @@ from contextlib import suppress
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import MemoryCluster, eventually, running
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv import ConfigError, DistinvError, InvalidRequest, PermissionDenied
 from distinv.credentials import make_claims
@@ -39,7 +40,7 @@ async def rotate(shop, *, add=True):
 
 
 async def test_shared_log_server_stops_if_its_only_key_was_dropped(tmp_path):
-    shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=MemoryLogService().open)
+    shop = FileCluster(tmp_path, key=OLD, bind="127.0.0.1", log=MemoryLogService().open)
     async with running(shop.server(0)):
         async with running(shop.server(1)) as (stopped,):
             await stopped.stop()
@@ -58,7 +59,7 @@ async def test_server_with_old_and_new_keys_discards_the_dropped_key(shared_log,
     # The leader forgets a silent learner after `link_idle_us`.
     config = evolve(quick(), timing=evolve(quick().timing, link_idle_us=500_000, beacon_us=100_000))
     log = MemoryLogService().open if shared_log else None
-    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1", log=log, config=config)
+    shop = FileCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1", log=log, config=config)
     async with running(shop.server(0)) as (first,):
         async with running(shop.server(1)) as (second,), shop.client("boss", key=OLD) as boss:
             await eventually(lambda: len(first.status().servers) == 2)
@@ -77,7 +78,7 @@ async def test_server_with_old_and_new_keys_discards_the_dropped_key(shared_log,
 
 
 async def test_dropped_key_cannot_be_added_again(tmp_path):
-    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
     async with running(shop.server(0)), shop.client("chief", key=NEW) as chief:
         await rotate(shop)
         with pytest.raises(InvalidRequest, match="dropped permanently"):
@@ -85,7 +86,7 @@ async def test_dropped_key_cannot_be_added_again(tmp_path):
 
 
 async def test_drop_key_rejects_a_credential_or_the_active_key(tmp_path):
-    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
+    shop = FileCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
     operator = make_credential(OLD, make_claims("operator", "operate"))
     async with running(shop.server(0)):
         for key, error in ((operator, PermissionDenied), (OLD, InvalidRequest)):
@@ -97,7 +98,7 @@ async def test_drop_key_rejects_a_credential_or_the_active_key(tmp_path):
 async def test_server_rejects_a_new_key_until_it_has_read_the_shared_log(tmp_path):
     """Otherwise a holder of the dropped key could add a key that survives the drop."""
     service = MemoryLogService()
-    shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)
+    shop = FileCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)
     async with running(shop.server(0)):
         async with running(shop.server(1)) as (stopped,):
             await stopped.stop()

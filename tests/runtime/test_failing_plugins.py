@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import MemoryCluster, eventually, followers_of, leader_of, running
+from support.file_cluster import FileCluster, followers_of, leader_of, running
+from support.polling import eventually
 
 from distinv import Cluster
 from distinv.discovery.api import Discovery, DiscoveryContext
@@ -85,7 +86,7 @@ async def test_failing_multicast_loses_no_commands(
     method: str, strategies: Strategies, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """`on_send` fails on the leader, and `on_message` on a follower."""
-    shop = MemoryCluster(tmp_path, multicast=strategies)
+    shop = FileCluster(tmp_path, multicast=strategies)
     async with running(*map(shop.server, range(3))) as servers, shop.client() as inventory:
         leader = leader_of(servers)
         await inventory.put_item("a")
@@ -125,7 +126,7 @@ async def test_servers_keep_running_if_discovery_fails(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     made: list[Lost] = []
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
 
     async def open_lost(context: DiscoveryContext) -> Lost:
         made.append(Lost(await shop.network.open_discovery(context)))

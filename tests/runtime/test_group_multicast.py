@@ -9,16 +9,9 @@ from pathlib import Path
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import (
-    DEADLINE_S,
-    MemoryCluster,
-    eventually,
-    followers_of,
-    leader_of,
-    loopback_config,
-    running,
-    with_timing,
-)
+from support.configs import loopback_config, with_timing
+from support.file_cluster import FileCluster, followers_of, leader_of, running
+from support.polling import DEADLINE_S, eventually
 
 from distinv import Cluster, ConfigError, InventoryClient, new_key
 from distinv.config import Network
@@ -81,7 +74,7 @@ async def test_network_without_multicast_is_reported(
         def _carry_to_group(self, source: Address, group: Address, data: bytes) -> None:
             self.lost += 1
 
-    shop = MemoryCluster(tmp_path, multicast="group")
+    shop = FileCluster(tmp_path, multicast="group")
     shop.network = Deaf()
     settings = {
         "transport": shop.network.open_transport,
@@ -112,7 +105,7 @@ async def test_multicast_is_not_used_on_a_network_with_a_small_mtu(
     network, config = Narrow(), with_timing(quick(), link_nak_us=2_000, retry_us=20_000)
     config = evolve(config, network=evolve(config.network, payload_loopback_bytes=1_200))
     settings = {"transport": network.open_transport, "discovery": network.open_discovery}
-    shop = MemoryCluster(tmp_path, multicast="group", config=config, **settings)
+    shop = FileCluster(tmp_path, multicast="group", config=config, **settings)
     shop.network = network
     with caplog.at_level(logging.WARNING, "distinv"):
         async with (
@@ -129,7 +122,7 @@ async def test_multicast_is_not_used_on_a_network_with_a_small_mtu(
 async def test_server_falls_back_to_unicast_if_it_cannot_join_the_multicast_group(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    shop = MemoryCluster(tmp_path, multicast="group", expect=4)
+    shop = FileCluster(tmp_path, multicast="group", expect=4)
 
     class Unable(MemoryTransport):
         def join_group(self, group: Address) -> None:  # type: ignore[override]
@@ -162,7 +155,7 @@ async def test_cluster_works_if_the_transport_does_not_support_multicast(tmp_pat
             self.send, self.receive = inner.send, inner.receive
             self.probe, self.aclose = inner.probe, inner.aclose
 
-    shop = MemoryCluster(tmp_path, multicast="group")
+    shop = FileCluster(tmp_path, multicast="group")
 
     async def make(context: TransportContext) -> Bare:
         return Bare(await shop.network.open_transport(context))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from cluster_kit import config_of_its_own
+from support.configs import config_of_its_own
 
 from distinv import Cluster, InventoryClient
 from distinv.errors import WrongEventLoop

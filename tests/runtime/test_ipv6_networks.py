@@ -8,7 +8,9 @@ from pathlib import Path
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, config_of_its_own, running
+from support.configs import config_of_its_own
+from support.file_cluster import running
+from support.polling import DEADLINE_S
 
 from distinv import Cluster, InventoryClient, new_key
 from distinv.testing.processes import Place, ServerProcesses

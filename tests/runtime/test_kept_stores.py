@@ -9,8 +9,9 @@ from types import SimpleNamespace
 
 import anyio
 import pytest
-from cluster_kit import eventually, running
 from store_repair_kit import change_level, is_repaired, short_log, stock
+from support.file_cluster import running
+from support.polling import eventually
 
 from distinv import InventoryStore
 from distinv.runtime.snapshots import STORE_FILE

@@ -12,7 +12,7 @@ from typing import Any
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import eventually
+from support.polling import eventually
 
 from distinv import (
     ConfigError,

@@ -10,15 +10,10 @@ from pathlib import Path
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import (
-    DEADLINE_S,
-    MemoryCluster,
-    both_loops,
-    eventually,
-    leader_of,
-    running,
-    with_timing,
-)
+from support.configs import with_timing
+from support.file_cluster import FileCluster, leader_of, running
+from support.polling import DEADLINE_S, eventually
+from support.virtual_time import both_loops
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown, StorageError
@@ -64,7 +59,7 @@ def within() -> Iterator[None]:
 
 
 async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, config=brisk())
+    shop = FileCluster(tmp_path, config=brisk())
     async with AsyncExitStack() as stack:
         servers = [await stack.enter_async_context(shop.server(0, expect=1))]
         inventory = await stack.enter_async_context(shop.client())
@@ -86,7 +81,7 @@ async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
 
 
 async def test_last_server_cannot_leave(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1, config=brisk())
+    shop = FileCluster(tmp_path, expect=1, config=brisk())
     async with running(shop.server(0)) as (server,), shop.client() as inventory:
         with within(), pytest.raises(InvalidRequest, match="the only server that can vote"):
             await server.leave()
@@ -96,7 +91,7 @@ async def test_last_server_cannot_leave(tmp_path: Path) -> None:
 
 @both_loops
 async def test_leave_fails_without_a_leader(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, config=brisk())
+    shop = FileCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers[1:]:
             await server.stop()
@@ -110,7 +105,7 @@ async def test_unconfirmed_leave_raises_outcome_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The leader accepted the request, so the error must not claim that the vote is kept."""
-    shop = MemoryCluster(tmp_path, config=brisk())
+    shop = FileCluster(tmp_path, config=brisk())
     # The fourth server starts later, because four new servers that expect three could bootstrap two
     # clusters.
     async with running(*map(shop.server, range(3))) as servers, running(shop.server(3)):
@@ -131,7 +126,7 @@ async def test_unconfirmed_leave_raises_outcome_unknown(
 
 
 async def test_disk_failure_during_leave_is_reported(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, config=brisk())
+    shop = FileCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers[1:]:
             await server.stop()
@@ -143,7 +138,7 @@ async def test_disk_failure_during_leave_is_reported(tmp_path: Path) -> None:
 
 
 async def test_leave_fails_on_a_stopped_server(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, config=brisk())
+    shop = FileCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers:
             await server.stop()
@@ -154,7 +149,7 @@ async def test_leave_fails_on_a_stopped_server(tmp_path: Path) -> None:
 @pytest.mark.parametrize("storage", ["journal", "memory"])
 @both_loops
 async def test_long_absent_server_catches_up_from_a_snapshot(tmp_path: Path, storage: str) -> None:
-    shop = MemoryCluster(tmp_path, config=brisk(log_keep_entries=5), storage=storage)
+    shop = FileCluster(tmp_path, config=brisk(log_keep_entries=5), storage=storage)
     async with shop.server(0), shop.server(1) as second, shop.client() as inventory:
         async with running(shop.server(2)):
             await inventory.put_item("a")

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from cluster_kit import MemoryCluster, running
+from support.file_cluster import FileCluster, running
 
 from distinv import InventoryStore
 from distinv.errors import ConfigError
@@ -102,7 +102,7 @@ def test_service_user_detects_an_interrupted_recovery_started_by_root(
 
 
 async def test_server_started_as_root_leaves_no_root_owned_files(state: Path, node: Path) -> None:
-    async with running(MemoryCluster(state, expect=1).server(0)):
+    async with running(FileCluster(state, expect=1).server(0)):
         assert owners(state) == {(SERVICE, SERVICE)}
         (node / "keyring").touch()
     assert owners(state) == {(SERVICE, SERVICE)}

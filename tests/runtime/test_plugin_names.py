@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster_kit import MemoryCluster, running
+from support.file_cluster import FileCluster, running
 
 from distinv import hookimpl
 from distinv.election.ring import Ring
@@ -40,7 +40,7 @@ class Plugin:
 async def test_factory_is_reported_under_its_registered_name(
     options: dict[str, Any], expected: tuple[object, ...], tmp_path: Path
 ) -> None:
-    shop = MemoryCluster(tmp_path, expect=1, storage="memory")
+    shop = FileCluster(tmp_path, expect=1, storage="memory")
     async with running(shop.server(0, **options)), shop.client() as inventory:
         (server,) = (await inventory.cluster()).servers
     assert (server.election, server.multicast, server.multicasts) == expected

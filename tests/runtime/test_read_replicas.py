@@ -8,11 +8,12 @@ from pathlib import Path
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import MemoryCluster, eventually, leader_of, with_timing
+from support.configs import with_timing
+from support.file_cluster import FileCluster, leader_of
+from support.polling import eventually
 
 from distinv import Cluster, Config, Unavailable
-from distinv.testing.cluster import MemoryCluster as InMemory
-from distinv.testing.cluster import quick
+from distinv.testing.cluster import MemoryCluster, quick
 from distinv.transport.api import Address
 from distinv.transport.memory import MemoryNetwork
 
@@ -41,7 +42,7 @@ class NarrowNetwork(MemoryNetwork):
             super()._carry(source, target, data)
 
 
-class NarrowCluster(MemoryCluster):
+class NarrowCluster(FileCluster):
     """Three voters and some replicas, with clients restricted to one server."""
 
     network: NarrowNetwork
@@ -126,7 +127,7 @@ async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
 
 
 async def test_replica_is_promoted_when_a_voter_is_lost() -> None:
-    shop = InMemory(4, config=brisk(evict_after_us=200_000))
+    shop = MemoryCluster(4, config=brisk(evict_after_us=200_000))
     async with shop, shop.client() as inventory:
         await inventory.put_item("a")
         leader = await shop.leader()

@@ -3,7 +3,9 @@
 import shutil
 
 import pytest
-from cluster_kit import NEVER_FLUSHES, MemoryCluster, eventually, running
+from support.configs import NEVER_FLUSHES
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv.cli.main import main
 from distinv.errors import StorageError
@@ -50,7 +52,7 @@ def plant_bug(request, monkeypatch):
 
 async def killed_server(folder, count):
     """Return a directory whose journal has three sales, and the digest after the first one."""
-    shop = MemoryCluster(folder, expect=count, config=NEVER_FLUSHES)
+    shop = FileCluster(folder, expect=count, config=NEVER_FLUSHES)
     async with running(*map(shop.server, range(count))) as servers, shop.client() as till:
         await till.put_item("MUG")
         await till.receive({"MUG": 10})

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv import ConfigError, DistinvError, InventoryStore, Rejected, UnknownReservation, calls
 from distinv._util.progress import reporting_to

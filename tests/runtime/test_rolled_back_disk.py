@@ -6,7 +6,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from cluster_kit import MemoryCluster, eventually, running
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 pytestmark = pytest.mark.anyio
 
@@ -21,7 +22,7 @@ async def test_rolled_back_follower_rejoins_as_a_new_server(
 ) -> None:
     """Under its old id, it would silently never catch up."""
     caplog.set_level("INFO", "distinv")
-    kit = MemoryCluster(tmp_path)
+    kit = FileCluster(tmp_path)
     directory, night = tmp_path / "node-2", tmp_path / "night"
     async with kit.server(0), kit.server(1), kit.client() as shop:
         async with running(kit.server(2)) as (server,):

@@ -9,7 +9,9 @@ from datetime import UTC, datetime
 from random import Random
 
 import pytest
-from cluster_kit import NEVER_FLUSHES, MemoryCluster, eventually, running
+from support.configs import NEVER_FLUSHES
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from benchmarks.damaged_files import damage
 from benchmarks.damaged_store import Shop, append, run
@@ -254,7 +256,7 @@ def test_rows_between_two_zeroed_pages_are_found(tmp_path, new):
 
 async def sell_and_kill(folder):
     """Return a sole server's directory with a sale that is only in the journal, and the digest."""
-    cluster = MemoryCluster(folder, expect=1, config=NEVER_FLUSHES)
+    cluster = FileCluster(folder, expect=1, config=NEVER_FLUSHES)
     async with running(cluster.server(0)) as (server,), cluster.client() as till:
         await till.put_item("MUG")
         await till.receive({"MUG": 5})
@@ -283,7 +285,7 @@ async def test_server_keeps_its_journal_and_passes_the_store_on(path, new, tmp_p
     tamper(node / name, LOSE_BLOCK)
     assert salvage(node, new).seq == seq + 1
     restore(new, tmp_path / "next" / "node-0")
-    cluster = MemoryCluster(tmp_path / "next", expect=2)
+    cluster = FileCluster(tmp_path / "next", expect=2)
     async with running(cluster.server(0), cluster.server(1)) as servers:
         await eventually(lambda: servers[1]._engine.machine.seq > seq)
     assert back_up(tmp_path / "next" / "node-1", tmp_path / "backup").digest == digest

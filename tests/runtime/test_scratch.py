@@ -16,7 +16,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from cluster_kit import NEVER_FLUSHES, MemoryCluster, running
+from support.configs import NEVER_FLUSHES
+from support.file_cluster import FileCluster, running
 
 from distinv._util import scratch
 from distinv._util.scratch import remove_abandoned, scratch_dir
@@ -73,7 +74,7 @@ def anyio_backend(virtual_time: object) -> object:
 @pytest.fixture
 async def folder(anyio_backend: str, tmp_path: Path) -> Path:
     """A directory with a `backup`, and the `node` of a server that was killed before a flush."""
-    shop, folder = MemoryCluster(tmp_path, expect=1, config=NEVER_FLUSHES), tmp_path / "work"
+    shop, folder = FileCluster(tmp_path, expect=1, config=NEVER_FLUSHES), tmp_path / "work"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
         shutil.copytree(tmp_path / "node-0", folder / "node")

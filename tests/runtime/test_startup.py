@@ -10,7 +10,9 @@ from typing import Any
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import DEADLINE_S, MemoryCluster, config_of_its_own, free_port, running
+from support.configs import config_of_its_own, free_port
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S
 
 from distinv import (
     Cluster,
@@ -125,7 +127,7 @@ async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
 
 @about_files
 async def test_error_for_another_clusters_directory_names_both_clusters(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass
     other = Cluster("warehouse", data_dir=tmp_path / "node-0", config=config_of_its_own())
@@ -136,7 +138,7 @@ async def test_error_for_another_clusters_directory_names_both_clusters(tmp_path
         pass
 
 
-async def make_some_history(shop: MemoryCluster) -> None:
+async def make_some_history(shop: FileCluster) -> None:
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
         await inventory.receive({"a": 5})
@@ -146,7 +148,7 @@ async def make_some_history(shop: MemoryCluster) -> None:
 async def test_sole_server_that_has_lost_its_identity_does_not_start(
     tmp_path: Path,
 ) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     await make_some_history(shop)
     (segment,) = (tmp_path / "node-0" / "journal").glob("*")
     content = bytearray(segment.read_bytes())
@@ -162,7 +164,7 @@ async def test_sole_server_that_has_lost_its_identity_does_not_start(
 
 @about_files
 async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     await make_some_history(shop)
     shutil.rmtree(tmp_path / "node-0" / "journal")
     refusal = await startup_error(shop.server(0))
@@ -173,16 +175,16 @@ async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
 @about_files
 async def test_store_of_another_server_is_rejected(tmp_path: Path) -> None:
     for name in ("here", "there"):
-        await make_some_history(MemoryCluster(tmp_path / name, expect=1))
+        await make_some_history(FileCluster(tmp_path / name, expect=1))
     store = "node-0/store.sqlite3"
     shutil.copy(tmp_path / "there" / store, tmp_path / "here" / store)
-    refusal = await startup_error(MemoryCluster(tmp_path / "here", expect=1).server(0))
+    refusal = await startup_error(FileCluster(tmp_path / "here", expect=1).server(0))
     assert "differ at log entry" in str(refusal)
 
 
 @about_files
 async def test_lost_store_is_rebuilt_from_the_journal(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     await make_some_history(shop)
     for file in (tmp_path / "node-0").glob("store.sqlite3*"):
         file.unlink()
@@ -195,7 +197,7 @@ async def test_lost_store_is_rebuilt_from_the_journal(tmp_path: Path) -> None:
 
 @about_files
 async def test_memory_storage_writes_no_files(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1, storage="memory")
+    shop = FileCluster(tmp_path, expect=1, storage="memory")
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
     assert list(tmp_path.iterdir()) == []

@@ -9,8 +9,11 @@ from itertools import count
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, eventually, real_time, running, with_timing
 from store_repair_kit import change_level, is_repaired, short_log, stock
+from support.configs import with_timing
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S, eventually
+from support.virtual_time import real_time
 
 from distinv.config import SECOND, Limits
 from distinv.errors import StorageError, StoreDamaged
@@ -126,7 +129,7 @@ async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, mo
 async def with_older_store(directory, monkeypatch):
     """Return a cluster whose only server is stopped, and has a store without checksums."""
     config = with_timing(quick(), snapshot_rest_us=SECOND, snapshot_rest_ceiling_us=SECOND)
-    cluster = MemoryCluster(directory, 1, config=config)
+    cluster = FileCluster(directory, 1, config=config)
     with monkeypatch.context() as patch:
         patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
         async with cluster.server(1), cluster.client() as client:

@@ -10,7 +10,8 @@ from typing import Any
 import anyio
 import anyio.lowlevel
 import pytest
-from cluster_kit import MemoryCluster, both_loops, running
+from support.file_cluster import FileCluster, running
+from support.virtual_time import both_loops
 
 from distinv import InventoryClient, PartitionedClient, hookimpl, sync
 from distinv.errors import ConfigError, DistinvError, PluginError
@@ -86,7 +87,7 @@ async def fail() -> None:
 @pytest.mark.anyio
 @both_loops
 async def test_servers_and_clients_work_over_a_transport_with_tasks(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=2)
+    shop = FileCluster(tmp_path, expect=2)
     plugin = QueuedPlugin(shop.network)
     async with running(*(shop.server(each, **plugin.settings) for each in range(2))):
         async with InventoryClient("shop", **plugin.settings) as inventory:
@@ -122,7 +123,7 @@ def test_transport_closes_when_the_loop_of_an_open_client_ends(backend: str) -> 
 @both_loops
 async def test_tasks_outlive_the_cancellation_of_their_server(tmp_path: Path) -> None:
     """A leader needs its transport to hand over."""
-    shop = MemoryCluster(tmp_path)
+    shop = FileCluster(tmp_path)
     plugin = QueuedPlugin(shop.network)
     servers = [shop.server(each, transport=faulty(plugin.open)) for each in range(3)]
     with anyio.CancelScope() as scope:
@@ -136,7 +137,7 @@ async def test_tasks_outlive_the_cancellation_of_their_server(tmp_path: Path) ->
 @pytest.mark.anyio
 @both_loops
 async def test_failed_task_stops_the_server_and_fails_the_clients_calls(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     plugin = QueuedPlugin(shop.network)
     async with (
         shop.server(0, **plugin.settings) as server,
@@ -166,7 +167,7 @@ async def test_failed_task_interrupts_the_factory() -> None:
 @pytest.mark.anyio
 @both_loops
 async def test_transport_may_exit_its_own_task_group_when_it_closes(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
 
     async def open_own(context: TransportContext) -> Queued:
         made, stack = Queued(await shop.network.open_transport(context), context), AsyncExitStack()

@@ -7,7 +7,8 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from cluster_kit import NEVER_FLUSHES, MemoryCluster, running
+from support.configs import NEVER_FLUSHES
+from support.file_cluster import FileCluster, running
 
 from distinv import InventoryStore
 from distinv.errors import CorruptLog, StorageError
@@ -64,7 +65,7 @@ def crashed(tmp_path):
 @pytest.fixture
 async def node(anyio_backend, tmp_path):
     """A killed server, whose store contains the delivery "stored" but not "journaled"."""
-    shop = MemoryCluster(tmp_path / "shop", expect=1, config=NEVER_FLUSHES)
+    shop = FileCluster(tmp_path / "shop", expect=1, config=NEVER_FLUSHES)
     async with running(shop.server(0)) as (server,), shop.client() as till:
         await till.put_item("MUG")
         for note in ("stored", "", ""):

@@ -7,7 +7,8 @@ from pathlib import Path
 import anyio
 import msgspec
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, running
+from support.file_cluster import FileCluster, running
+from support.polling import DEADLINE_S
 
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import UpgradeNeeded
@@ -26,7 +27,7 @@ LATER = 250
 """A kind number that no release defines."""
 
 
-async def add_to_journal(shop: MemoryCluster, node: Path, kind: int, payload: bytes) -> int:
+async def add_to_journal(shop: FileCluster, node: Path, kind: int, payload: bytes) -> int:
     """Run a server, append an entry as a newer release would, and return the entry's index."""
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
@@ -43,7 +44,7 @@ def stored(node: Path) -> list[bytes]:
 
 
 async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     node = tmp_path / "node-0"
     index = await add_to_journal(shop, node, LATER, b"from the future")
     before = stored(node)
@@ -59,7 +60,7 @@ async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> No
 async def test_committed_command_from_a_newer_release_stops_the_server(
     tmp_path: Path,
 ) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     batch = msgspec.msgpack.encode([[LATER, 1]])
     index = await add_to_journal(shop, tmp_path / "node-0", EntryKind.COMMANDS, batch)
     told: list[str] = []

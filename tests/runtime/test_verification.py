@@ -10,7 +10,9 @@ from unittest.mock import Mock
 
 import msgspec
 import pytest
-from cluster_kit import MemoryCluster, eventually, running, with_timing
+from support.configs import with_timing
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
 
 from distinv import calls
 from distinv.cli.main import main
@@ -129,7 +131,7 @@ def test_flipped_bits_are_found(path: Path) -> None:
 
 @pytest.mark.anyio
 async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
-    shop = MemoryCluster(tmp_path, expect=1)
+    shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,), shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 1}, idempotency_key="x")
@@ -146,7 +148,7 @@ async def test_idle_server_shrinks_its_wal_after_a_long_reader(
     kept = 50_000
     for module in ("schema", "connection"):
         monkeypatch.setattr(f"distinv.inventory.database.{module}.WAL_KEPT_BYTES", kept)
-    shop = MemoryCluster(tmp_path, expect=1, config=with_timing(quick(), compact_us=20_000))
+    shop = FileCluster(tmp_path, expect=1, config=with_timing(quick(), compact_us=20_000))
     store = tmp_path / "node-0/store.sqlite3"
     wal = Path(f"{store}-wal")
     async with running(shop.server(0)) as (server,), shop.client() as till:

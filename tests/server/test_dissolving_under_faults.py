@@ -7,7 +7,7 @@ cluster's final entry. Once the faults stop, one cluster remains, or two if clie
 from __future__ import annotations
 
 import pytest
-from sweeps import sweep
+from support.sweeps import sweep
 from virtual_cluster import log_of
 
 from distinv import config

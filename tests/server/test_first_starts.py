@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 from first_starts import MS, SALE, TIMEOUT_US, FirstStart, NewServer, main
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import NodeId
 from distinv.storage.memory import MemoryStorage

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from sweeps import sweep
+from support.sweeps import sweep
 from virtual_cluster import VirtualCluster, level_of, status
 
 from distinv.api import calls, query_builders

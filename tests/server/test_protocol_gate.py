@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from sweeps import sweep
+from support.sweeps import sweep
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls

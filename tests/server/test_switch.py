@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 import pytest
 from attrs import evolve
-from sweeps import sweep
+from support.sweeps import sweep
 from virtual_cluster import MS, Till, VirtualCluster, status
 
 from distinv.api import calls

@@ -11,6 +11,7 @@ from contextlib import aclosing, asynccontextmanager, suppress
 
 import anyio
 import pytest
+from support.polling import eventually
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import postgresql as postgresql_log
@@ -48,11 +49,6 @@ def assert_no_secret(error):
     while error is not None:
         assert "hunter" not in repr(error)
         error = error.__cause__ or error.__context__
-
-
-async def until(service, query):
-    while not await service.sql(query):
-        pass
 
 
 @pytest.fixture
@@ -311,31 +307,39 @@ async def test_only_replicated_records_are_delivered(monkeypatch):
 
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(append_fails)
-            await until(service, f"SELECT pg_cancel_backend(pid) {WAITING}")
+            await eventually(lambda: service.sql(f"SELECT pg_cancel_backend(pid) {WAITING}"))
         assert await log.last_index() == 1  # It is visible but not replicated.
 
         # `follow` waits for a standby instead of delivering the record.
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(log.follow, 1, lambda records: pytest.fail(f"read {records}"))
-            await until(service, f"SELECT 1 {WAITING}")
+            await eventually(lambda: service.sql(f"SELECT 1 {WAITING}"))
             tasks.cancel_scope.cancel()
-        await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
+        await eventually(
+            lambda: service.sql(
+                f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0"
+            )
+        )
 
         # A notification does not confirm the record either, even if the reader is idle.
         async with anyio.create_task_group() as tasks:
             await service.sql(LOCAL, "UPDATE distinv.logs SET last_index = 0")
             monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
             tasks.start_soon(log.follow, 1, lambda records: pytest.fail(f"read {records}"))
-            await until(service, IDLE_FOLLOWER)
+            await eventually(lambda: service.sql(IDLE_FOLLOWER))
             await service.sql(LOCAL, "UPDATE distinv.logs SET last_index = 1", notify("1"))
-            await until(service, f"SELECT 1 {WAITING}")
+            await eventually(lambda: service.sql(f"SELECT 1 {WAITING}"))
             tasks.cancel_scope.cancel()
-        await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
+        await eventually(
+            lambda: service.sql(
+                f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0"
+            )
+        )
 
         # A cancelled task leaves its commit waiting, and no second backend queues up after it.
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(log.append, b"given up")
-            await until(service, f"SELECT 1 {WAITING}")
+            await eventually(lambda: service.sql(f"SELECT 1 {WAITING}"))
             tasks.cancel_scope.cancel()
         with pytest.raises(LogUnavailable, match="earlier write"):
             await log.append(b"never")

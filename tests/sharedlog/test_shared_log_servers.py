@@ -7,6 +7,7 @@ from random import Random
 import anyio
 import pytest
 from attrs import evolve
+from support.polling import eventually
 
 from distinv import (
     ConfigError,
@@ -38,10 +39,12 @@ from distinv.sharedlog.memory import MemoryLog, MemoryLogService
 from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick
-from distinv.testing.server_process import wait_until
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
+
+SNAPSHOT_DEADLINE_S = 120
+"""A snapshot of an idle log is due only after many beacons."""
 
 
 both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
@@ -106,10 +109,6 @@ async def shop(count=3, **settings):
         yield service, cluster, client
 
 
-async def until(condition):
-    await wait_until(lambda: bool(condition()), 120, "the condition was not met")
-
-
 def current_server_of(client):
     return next((each.name for each in client.servers if each.home), None)
 
@@ -152,7 +151,7 @@ async def test_clients_given_one_address_spread_over_all_relays():
         ]
         for client in clients:
             await client.ship({"MUG": 1})
-        await until(lambda: len({current_server_of(client) for client in clients}) == 3)
+        await eventually(lambda: len({current_server_of(client) for client in clients}) == 3)
         await anyio.sleep_until(anyio.current_time() + 5)
         assert max(Counter(map(current_server_of, clients)).values()) < 33
         assert await clients[0].available("MUG") == 55
@@ -179,7 +178,7 @@ async def test_status_omits_departed_server_and_shows_crashed_one_as_unreachable
         await second.cluster.leave()
         await cluster.crash(third)
         wanted = {"server-0": "relay", "server-2": "unreachable"}
-        await until(lambda: {s.name: s.role for s in first.cluster.status().servers} == wanted)
+        await eventually(lambda: {s.name: s.role for s in first.cluster.status().servers} == wanted)
 
 
 async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
@@ -187,10 +186,10 @@ async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
     config = evolve(quick(), timing=evolve(quick().timing, alarm_us=2_000_000))
     async with shop(1, plugins=[metrics], config=config) as (service, cluster, client):
         service.warnings = ["no standby"]
-        await until(lambda: metrics.registry.get_sample_value("distinv_shared_log_warnings"))
+        await eventually(lambda: metrics.registry.get_sample_value("distinv_shared_log_warnings"))
         assert all(each.good for each in diagnose("shop", await client.status()))
         service.stop()
-        await until(lambda: not cluster.servers[0].is_leader)
+        await eventually(lambda: not cluster.servers[0].is_leader)
         with pytest.raises(NoQuorum, match="shared log"):
             await client.ship({"MUG": 1})
         assert await client.available("MUG", read="local") == 100
@@ -254,8 +253,8 @@ async def test_server_catches_up_from_snapshot_after_log_is_trimmed():
             last = log.last_index
             for _ in range(15):
                 await client.ship({"MUG": 1})
-            await until(lambda last=last: log.trimmed > last)
-        await until(lambda: sum(name.endswith("-head") for name in log.blobs) == 1)
+            await eventually(lambda last=last: log.trimmed > last)
+        await eventually(lambda: sum(name.endswith("-head") for name in log.blobs) == 1)
         assert len(log.blobs) > 3, "the snapshot has several chunks"
         await cluster.start(away)
         await cluster.converged()
@@ -268,26 +267,26 @@ async def test_second_snapshot_is_not_installed_until_the_first_is_durable():
         log, away = service.logs["shop"], cluster.servers[1]
         await cluster.crash(away)
         last = log.last_index
-        await until(lambda: log.trimmed > last)
+        await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
         await cluster._group.start(away.live)
         engine, connection, held = away.cluster._engine, service.opened[-1], []
 
         async def follow_when_behind(first, deliver):
             if engine.node.log.base.index > last:
                 del connection.follow
-                await until(lambda: log.trimmed > first + 5)
+                await eventually(lambda: log.trimmed > first + 5, SNAPSHOT_DEADLINE_S)
             await MemoryLog.follow(connection, first, deliver)
 
         connection.follow = follow_when_behind
         engine.persisted = lambda ticket, now: held.append(ticket)  # No sync completes.
-        await until(lambda: engine.node.log.base.index > last)
+        await eventually(lambda: engine.node.log.base.index > last)
         first = engine.node.log.base.index
-        await until(lambda: log.trimmed > first + 5)
+        await eventually(lambda: log.trimmed > first + 5, SNAPSHOT_DEADLINE_S)
         await anyio.sleep(5)
         assert engine.node.log.base.index == first
         del engine.persisted
         engine.persisted(held[-1], driver.monotonic_us())
-        await until(lambda: engine.node.log.base.index > first)
+        await eventually(lambda: engine.node.log.base.index > first)
 
 
 def lose_first_chunks(log):
@@ -309,10 +308,10 @@ async def test_log_is_not_trimmed_if_the_snapshot_lost_a_chunk(before, monkeypat
         log = service.logs["shop"]
         with monkeypatch.context() as patch:
             patch.setattr(LaggingLog, "put", put)
-            await until(lambda: len(losses) >= 2)
+            await eventually(lambda: len(losses) >= 2, SNAPSHOT_DEADLINE_S)
             assert not log.trimmed
             assert not [name for name in log.blobs if name.startswith(losses[0][: -len(before)])]
-        await until(lambda: log.trimmed)
+        await eventually(lambda: log.trimmed, SNAPSHOT_DEADLINE_S)
 
 
 async def test_snapshot_is_kept_even_if_the_list_of_blobs_is_outdated(monkeypatch):
@@ -321,7 +320,7 @@ async def test_snapshot_is_kept_even_if_the_list_of_blobs_is_outdated(monkeypatc
 
     monkeypatch.setattr(LaggingLog, "names", names)
     async with shop(1, config=short_log()) as (service, _, _):
-        await until(lambda: service.logs["shop"].trimmed)
+        await eventually(lambda: service.logs["shop"].trimmed, SNAPSHOT_DEADLINE_S)
         assert any(name.endswith("-head") for name in service.logs["shop"].blobs)
 
 
@@ -331,12 +330,12 @@ async def test_server_notices_reported_data_loss_while_waiting_for_a_snapshot(mi
         log, (witness, away) = service.logs["shop"], cluster.servers
         await cluster.crash(away)
         last = log.last_index
-        await until(lambda: log.trimmed > last)
+        await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
         earlier = log.copy()
         earlier.blobs = {n: blob for n, blob in log.blobs.items() if not n.endswith(missing)}
         await client.ship({"MUG": 1})
         service.become({"shop": earlier})
-        await until(lambda: witness.failure)
+        await eventually(lambda: witness.failure)
         with pytest.raises(LogLost, match="server-0 reported"):
             await cluster.start(away)
 
@@ -356,7 +355,7 @@ async def test_server_stops_when_another_server_reports_data_loss():
                 await other.ship({"MUG": 2})
         with pytest.raises(LogLost, match="has changed since it was first read"):
             await cluster.start(witness)
-        await until(lambda: unaware.failure)
+        await eventually(lambda: unaware.failure)
         assert "distinv recover" in str(unaware.failure)
 
 
@@ -370,24 +369,24 @@ async def test_server_detects_that_a_newer_snapshot_lacks_a_revocation():
         last = service.logs["shop"].last_index
         service.become({"shop": earlier})
         await cluster.start(unaware)
-        await until(lambda: earlier.trimmed > last)
+        await eventually(lambda: earlier.trimmed > last, SNAPSHOT_DEADLINE_S)
         with pytest.raises(LogLost, match="missing from the shared log's snapshot"):
             await cluster.start(witness)
-        await until(lambda: unaware.failure)
+        await eventually(lambda: unaware.failure)
 
 
 @both_loops
 async def test_deleted_log_is_not_recreated():
     async with shop() as (service, cluster, _):
         service.become({})
-        await until(lambda: all(isinstance(each.failure, LogLost) for each in cluster.servers))
+        await eventually(lambda: all(isinstance(each.failure, LogLost) for each in cluster.servers))
         assert not service.logs["shop"].blobs
 
 
 async def test_server_pointed_at_the_wrong_log_stops_and_leaves_the_log_usable():
     async with shop(1) as (service, _, client), shop(1) as (other, strays, _):
         other.become(service.logs)
-        await until(lambda: strays.servers[0].failure)
+        await eventually(lambda: strays.servers[0].failure)
         assert "empty data directory" in str(strays.servers[0].failure)
         assert (await client.ship({"MUG": 1})).seq == 3
 
@@ -400,7 +399,7 @@ async def test_servers_skip_invalid_records_but_stop_on_a_newer_format():
         await client.ship({"MUG": 1})
         await cluster.converged()
         await service.append(real.replace(b"\x01", b"\x02", 1))
-        await until(lambda: all(isinstance(s.failure, UpgradeNeeded) for s in cluster.servers))
+        await eventually(lambda: all(isinstance(s.failure, UpgradeNeeded) for s in cluster.servers))
 
 
 @pytest.mark.parametrize("wrong_by_s", [0, 86_400, -86_400])
@@ -511,10 +510,10 @@ async def test_lost_records_are_detected_even_after_the_log_was_trimmed():
         async with cluster.client() as other:
             for _ in range(50):
                 await other.ship({"MUG": 1})
-        await until(lambda: log.trimmed > 30)
+        await eventually(lambda: log.trimmed > 30, SNAPSHOT_DEADLINE_S)
         with pytest.raises(LogLost, match="missing from the shared log's snapshot"):
             await cluster.start(witness)
-        await until(lambda: isinstance(unaware.failure, LogLost))
+        await eventually(lambda: isinstance(unaware.failure, LogLost))
 
 
 async def test_server_reports_data_loss_in_the_log_before_it_stops():
@@ -523,7 +522,7 @@ async def test_server_reports_data_loss_in_the_log_before_it_stops():
         await client.ship({"MUG": 1})
         service.opened[0].rejects = lambda each: each.lost and anyio.current_time() < back_at
         service.become({"shop": log})
-        await until(lambda: cluster.servers[0].failure)
+        await eventually(lambda: cluster.servers[0].failure)
         assert records.decode_envelope_untrusted(log.records[-1].payload).lost
 
 
@@ -544,14 +543,14 @@ async def test_another_server_saves_the_snapshot_if_the_first_fails():
     async with shop(config=short_log()) as (service, cluster, _):
         first = min(cluster.servers, key=lambda server: server.cluster.node_id)
         first.cluster._require_driver().copy_store = fail
-        await until(lambda: service.logs["shop"].trimmed)
+        await eventually(lambda: service.logs["shop"].trimmed, SNAPSHOT_DEADLINE_S)
 
 
 async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypatch):
     monkeypatch.setattr(ClientHandler, "_acceptable", lambda *_: True)
     async with shop(2) as (_, cluster, client):
         machines = [server.cluster._engine.machine for server in cluster.servers]
-        await until(lambda: all(each._validates_like_leader for each in machines))
+        await eventually(lambda: all(each._validates_like_leader for each in machines))
         with monkeypatch.context() as patch:
             patch.setattr(PutItem, "check", lambda *_: None)
             call = put_item("X" * 1_000)
@@ -559,7 +558,7 @@ async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypa
             await backend_of(client).send(call, None)
         assert caught.value.seq is not None  # The state machine rejected it.
         seq = (await client.ship({"MUG": 1})).seq
-        await until(lambda: all(each.seq == seq for each in machines))
+        await eventually(lambda: all(each.seq == seq for each in machines))
 
 
 async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch):
@@ -575,7 +574,7 @@ async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch
         log, away = service.logs["shop"], cluster.servers[1]
         await cluster.crash(away)
         last = log.last_index
-        await until(lambda: log.trimmed > last)
+        await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
         await cluster._group.start(away.live)
         for _ in range(65):
             await client.ship({"MUG": 1})
@@ -583,7 +582,7 @@ async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch
         assert len(heads) == 1
         assert away.is_leader
         last = log.last_index
-        await until(lambda: log.trimmed > last)
+        await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
 
 
 async def test_snapshot_that_was_begun_earlier_waits_for_a_server_that_catches_up(monkeypatch):
@@ -606,7 +605,7 @@ async def test_snapshot_that_was_begun_earlier_waits_for_a_server_that_catches_u
         log, away = service.logs["shop"], cluster.servers[1]
         await cluster.crash(away)
         last = log.last_index
-        await until(lambda: log.trimmed > last)
+        await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
         monkeypatch.setattr(driver.Driver, "copy_store", copy_slowly)
         await is_copying.wait()
         await cluster._group.start(away.live)

@@ -20,7 +20,7 @@ from storage_kit import (
     reopened,
     segment_names,
 )
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import ORIGIN, Ballot, Entry, Position, make_entry
 from distinv.errors import CorruptLog, StorageError

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 from storage_kit import KeepingFiles, QuickFiles, read_back, reopened, segment_names
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.entry import ORIGIN, Ballot
 from distinv.errors import CorruptLog

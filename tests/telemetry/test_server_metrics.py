@@ -15,6 +15,7 @@ from urllib.request import urlopen
 import anyio
 import pytest
 from attrs import evolve
+from support.polling import eventually
 
 from distinv import ConfigError, InsufficientStock, hookimpl
 from distinv.runtime.observers import (
@@ -103,12 +104,10 @@ async def test_idle_server_ticks_and_reports_a_lost_quorum(monkeypatch):
         leader = await shop.leader()
         before = len(recorder.of(leader, Tick))
         with anyio.fail_after(30):
-            while len(recorder.of(leader, Tick)) == before:
-                await anyio.sleep(0.01)
+            await eventually(lambda: len(recorder.of(leader, Tick)) != before)
             assert len(recorder.of(leader, Tick)[-1].servers) == 3
             shop.cut(leader)
-            while recorder.of(leader, Tick)[-1].has_leader:
-                await anyio.sleep(0.01)
+            await eventually(lambda: not recorder.of(leader, Tick)[-1].has_leader)
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
@@ -135,8 +134,7 @@ async def test_monitored_server_tests_commits_while_idle(monkeypatch):
     async with MemoryCluster(1, plugins=[recorder], config=config) as shop:
         (server,) = shop.servers
         with anyio.fail_after(30):
-            while recorder.of(server, Progress)[-1].applied < 5:
-                await anyio.sleep(0.01)
+            await eventually(lambda: recorder.of(server, Progress)[-1].applied >= 5)
         assert recorder.of(server, Progress)[-1].seq == 0
 
 

@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 from small_plans import MS, calm_plan
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError

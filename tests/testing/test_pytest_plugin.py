@@ -13,6 +13,7 @@ from typing import Any
 
 import anyio
 import pytest
+from support.polling import eventually
 
 from distinv import (
     InsufficientStock,
@@ -174,8 +175,7 @@ async def test_memory_server_failure_does_not_fail_the_test(distinv_cluster: Mem
     victim._storage.fail("the disk is full")
     async with distinv_cluster.client() as inventory:
         await inventory.put_item("MUG")
-        while victim.running:
-            await anyio.sleep(0.01)
+        await eventually(lambda: not victim.running)
         assert isinstance(victim.failure, StorageError)
         await inventory.receive({"MUG": 1})
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError

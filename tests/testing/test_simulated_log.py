@@ -3,7 +3,7 @@
 import pytest
 from attrs import evolve
 from small_plans import MS, RECOVERY_BUGS, calm_plan
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.errors import LogUnavailable
 from distinv.sharedlog import records, relay

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from small_plans import MS, RECOVERY_BUGS, calm_plan
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.core import autopilot
 from distinv.server.peers.dissolving import Outdated

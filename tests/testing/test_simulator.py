@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 from small_plans import MS, RECOVERY_BUGS, SPLIT, calm_plan
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError

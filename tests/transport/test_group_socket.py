@@ -121,7 +121,7 @@ async def test_multicast_sending_recovers_after_address_change(
             + socket.if_nametoindex("lo").to_bytes(4, sys.byteorder)
         )
         # The index selects loopback, but the guard can read only the address.
-        monkeypatch.setattr("loopback_guard.multicasts_on_loopback", lambda sock: True)
+        monkeypatch.setattr("support.loopback_guard.multicasts_on_loopback", lambda sock: True)
         one._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, gone)
         one.send([(GROUP, b"lost"), (GROUP, b"here again")])
         assert await receive_payloads(heard, 1) == [b"here again"]

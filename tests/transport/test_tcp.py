@@ -6,13 +6,14 @@ import asyncio
 import errno
 import socket
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, cast
 
 import anyio
 import msgspec
 import pytest
+from support.polling import eventually
 
 from distinv.config import Network
 from distinv.transport.api import Address, Datagram, TransportContext
@@ -86,11 +87,6 @@ async def rigged() -> AsyncIterator[Rig]:
 
 def frame(data: bytes) -> bytes:
     return len(data).to_bytes(2) + data
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await anyio.sleep(0.001)
 
 
 async def read_until(raw: socket.socket, wanted: bytes | None = None) -> bytes:
@@ -321,7 +317,7 @@ async def test_flood_on_one_connection_does_not_starve_another() -> None:
         server = await rig.tcp()
         rig.dial(server.address, CLIENT + frame(b"x") * 10_000)
         rig.dial(server.address, CLIENT + frame(b"sale"))
-        await until(lambda: len(server.ready) == 2)
+        await eventually(lambda: len(server.ready) == 2)
         assert b"sale" in [data for data, _ in await server.receive()]
 
 
@@ -385,7 +381,7 @@ async def test_burst_of_connections_stays_within_the_limit(monkeypatch: pytest.M
         server = await rig.tcp(tcp_connections_max=4)
         for _ in range(20):
             rig.dial(server.address)
-        await until(lambda: len(counts) == 20)
+        await eventually(lambda: len(counts) == 20)
     assert max(counts) == 5
 
 
@@ -481,7 +477,7 @@ async def test_connection_never_writes_ahead_of_queued_data() -> None:
         rig.stack.enter_context(far)
         near.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4_096)
         rig.tasks.start_soon(connection.run, near)
-        await until(lambda: connection.connected)
+        await eventually(lambda: connection.connected)
         connection.send([bytes(60_000)])
         # The kernel has room again, but the task that empties the queue has not run yet.
         begun = far.recv(1 << 20)

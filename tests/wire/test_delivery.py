@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 from lossy_network import CLEAN, ROUGH, SECOND, Faults, Host, Network, pair
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.wire.frame import HEADER_BYTES, Data, parse_chunks_untrusted
 from distinv.wire.seal import KeySeal, PlainSeal

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from lossy_network import ROUGH, SECOND, Faults, Host, Network, both_connected, pair
-from sweeps import sweep
+from support.sweeps import sweep
 
 from distinv.config import Timing
 from distinv.transport.api import Address
