@@ -18,7 +18,7 @@ def test_generated_methods_are_current() -> None:
 
 
 @pytest.mark.parametrize("path", ["distinv:InventoryClient", "distinv.sync:InventoryClient"])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_jedi_shows_the_parameters_and_docstring_of_every_method(path: str) -> None:
     jedi = pytest.importorskip("jedi")
     methods = {

@@ -39,7 +39,7 @@ def test_local_store_is_archived_and_both_files_can_be_read(
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.sweep
+@pytest.mark.slow
 async def test_verify_new_server_watch_and_backup_are_correct_after_archiving(
     distinv: CommandLine,
     capsys: pytest.CaptureFixture[str],

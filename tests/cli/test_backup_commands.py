@@ -91,6 +91,7 @@ def test_backup_and_restore_round_trip(node: Stopped, distinv: CommandLine, tmp_
     ], "no temporary files are left"
 
 
+@pytest.mark.slow
 def test_running_server_can_be_backed_up_but_not_recovered(
     one_server: ServerProcesses, distinv: CommandLine, tmp_path: Path
 ) -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.parametrize("transport", ["tcp", "udp"])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_demo_json_report_has_no_problems(distinv: CommandLine, transport: str) -> None:
     ran = distinv(
         *("demo", "--orders", "300", "--election", "ring", "--loss", "0.02", "--json"),
@@ -39,6 +39,7 @@ def test_demo_json_report_has_no_problems(distinv: CommandLine, transport: str) 
     assert re.fullmatch(r"[0-9a-f]{16}", report["digest"])
 
 
+@pytest.mark.slow
 def test_demo_prints_its_progress_and_verdict(distinv: CommandLine) -> None:
     ran = distinv("demo", "--orders", "120", "--backend", "trio", "--servers", "1")
     assert ran.status == 0
@@ -47,7 +48,7 @@ def test_demo_prints_its_progress_and_verdict(distinv: CommandLine) -> None:
     assert re.search(r"^server-1 +leader +\d+ +[0-9a-f]{16}$", ran.out, re.MULTILINE)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "distinv", "demo", "--web"],

@@ -476,6 +476,7 @@ def test_restarted_server_is_not_a_duplicate() -> None:
 # --- the command, against a real server -----------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_doctor_command_passes_for_a_healthy_cluster(
     shop: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -490,6 +491,7 @@ def test_doctor_command_passes_for_a_healthy_cluster(
     assert finding["good"] is True
 
 
+@pytest.mark.slow
 def test_doctor_command_fails_when_no_server_responds(distinv: CommandLine) -> None:
     nowhere = ("--cluster", "no-such", "--beacon-port", str(free_port()), "--timeout", "0.5")
     done = distinv("doctor", *nowhere)
@@ -503,6 +505,7 @@ def test_doctor_command_fails_when_no_server_responds(distinv: CommandLine) -> N
     ]
 
 
+@pytest.mark.slow
 def test_doctor_command_reports_a_closed_port(distinv: CommandLine) -> None:
     address = f"127.0.0.1:{free_port()}"
     done = distinv("doctor", "--cluster", "no-such", "--servers", address, "--timeout", "0.5")
@@ -510,6 +513,7 @@ def test_doctor_command_reports_a_closed_port(distinv: CommandLine) -> None:
     assert f"nothing is listening at {address}" in done.out
 
 
+@pytest.mark.slow
 def test_doctor_command_reports_a_different_key(
     one_server: ServerProcesses,
     distinv: CommandLine,

@@ -94,6 +94,7 @@ def test_status_reply_of_an_older_server_is_understood() -> None:
     assert msgspec.convert(older, StatusReply) == reply()
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_gauges_show_each_limit_that_is_set() -> None:
     metrics = ServerMetrics()
@@ -132,6 +133,7 @@ async def majority_heard(shop: MemoryCluster, **limits: int) -> None:
     await shop._until("the leader has heard a beacon", lambda: bool(others.supporters(limit)))
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_restarting_each_server_raises_a_full_limit() -> None:
     """Follow "Changing a shared limit" in docs/reference/configuration.md."""
@@ -157,6 +159,7 @@ async def test_restarting_each_server_raises_a_full_limit() -> None:
         assert not about_limits(*replies)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_serve_applies_the_option(quick_program: tuple[str, str]) -> None:

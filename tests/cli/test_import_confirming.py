@@ -55,6 +55,7 @@ def on_hand(shop, sku, location="main"):
     return shop("level", sku, "--location", location, "--json").json["on_hand"]
 
 
+@pytest.mark.slow
 def test_foreign_file_with_lots_and_branches_is_confirmed_once(shop, file, at_terminal, unattended):
     file.write_text(FOREIGN + "tee;L1;Oulu;400;[b]\x1b[5m\ntee;L2;Oulu;1.000;\ntee;L1;Turku;2;\n")
     roles = "1=sku", "2=batch", "2=lot", "3=location", "4=on_hand"
@@ -69,6 +70,7 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once(shop, file, at_te
     assert (unattended("--no-guess").status, on_hand(shop, "tee", "Oulu")) == (0, 7)
 
 
+@pytest.mark.slow
 def test_unconfirmed_layout_is_neither_booked_nor_saved(shop, file, at_terminal, unattended):
     file.write_text("Code,Stock\nkahvi,4\n")
     assert (at_terminal()[0], unattended("--no-guess").status) == (2, 2)
@@ -77,6 +79,7 @@ def test_unconfirmed_layout_is_neither_booked_nor_saved(shop, file, at_terminal,
     assert on_hand(shop, "kahvi") == 4
 
 
+@pytest.mark.slow
 def test_chosen_location_is_not_assumed_for_the_next_file(shop, file, at_terminal, unattended):
     file.write_text("Code,Stock\nsuola,4\n")
     assert at_terminal("location=Vaasa", "y")[0] == 0
@@ -102,6 +105,7 @@ def test_mapping_of_an_earlier_release_still_allows_new_columns(shop, file, unat
         assert (unattended("--remember", "erp").status, on_hand(shop, "riisi")) == (0, units)
 
 
+@pytest.mark.slow
 def test_terminal_without_a_person_runs_unattended(shop, file, at_terminal):
     file.write_text("Code,Stock\nhunaja,4\n")
     status, shown = at_terminal(end="")

@@ -19,6 +19,7 @@ def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
         yield processes
 
 
+@pytest.mark.slow
 def test_limits_shows_and_changes_the_shared_limits(shop: CommandLine) -> None:
     assert {"counts_max=7", "keys_max=inf"} < set(shop("limits").out.splitlines())
     assert shop("limits", "locations_max=inf").out == "locations_max=inf\n"

@@ -8,6 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from distinv.cli.output import JsonLogFormatter
 
 
@@ -30,6 +32,7 @@ def test_json_log_formatter_writes_one_object_per_line() -> None:
     assert "broken" in reported["traceback"]
 
 
+@pytest.mark.slow
 def test_serve_writes_a_json_log(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "distinv", "serve", "--cluster", "lines", "--data"]
     ran = subprocess.run(

@@ -74,6 +74,7 @@ def one_line(ran: Ran) -> str:
     return ran.err.removeprefix("distinv: ").rstrip("\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["promote", "remove", "leave", "hand-over"])
 def test_admin_commands_reject_an_unknown_server(order: str, cluster: Cluster) -> None:
     ran = cluster.run(order, "nobody", "--json")
@@ -145,6 +146,7 @@ def test_server_can_be_given_by_its_id(cluster: Cluster) -> None:
     assert cluster.run("promote", "0123456789abcdeg").status == 1
 
 
+@pytest.mark.slow
 def test_shrinking_to_one_voter_requires_yes(cluster: Cluster) -> None:
     """This runs after the other four-server tests, which would otherwise need new servers."""
     eventually_blocking(lambda: len(cluster.named("learner", votes=False)) == 1)

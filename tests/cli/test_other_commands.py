@@ -61,6 +61,7 @@ def test_plugins_lists_each_plugin_with_its_package(distinv: CommandLine) -> Non
     assert table[0].split() == ["kind", "name", "from"]
 
 
+@pytest.mark.slow
 def test_simulate_replays_a_seed_bit_for_bit(distinv: CommandLine) -> None:
     first = distinv("simulate", "--seed", "5", "--json")
     assert first.status == 0
@@ -69,6 +70,7 @@ def test_simulate_replays_a_seed_bit_for_bit(distinv: CommandLine) -> None:
     assert distinv("simulate", "--seed", "5").out.startswith(f"trace {first.json['trace']}")
 
 
+@pytest.mark.slow
 def test_simulate_runs_many_seeds(distinv: CommandLine) -> None:
     ran = distinv("simulate", "--seeds", "0:2", "--set", "servers=1", "--jobs", "1", "--json")
     assert ran.status == 0

@@ -227,6 +227,7 @@ def test_rejection_of_an_unknown_sku_includes_a_seq(shop: CommandLine) -> None:
     )
 
 
+@pytest.mark.slow
 def test_unreachable_cluster_exits_with_status_3(distinv: CommandLine) -> None:
     arguments = ("--cluster", "nobody", "--beacon-port", "11999", "--timeout", "0.1", "--json")
     for command in (

@@ -12,6 +12,7 @@ from distinv.testing.cluster import quick
 from distinv.transport.memory import MemoryNetwork
 
 
+@pytest.mark.slow
 def test_commands_in_the_error_move_a_store_to_a_server(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with InventoryStore("my stock.sqlite3") as store:

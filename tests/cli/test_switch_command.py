@@ -19,6 +19,7 @@ def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
         yield processes
 
 
+@pytest.mark.slow
 def test_switch_reports_what_it_changed(shop: CommandLine) -> None:
     ran = shop("switch", "--election", "ring", "--multicast", "fanout")
     assert (ran.status, ran.err) == (0, "")

@@ -25,7 +25,7 @@ def test_top_prints_once_without_a_terminal(shop):
         assert text in out
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_top_updates_live_and_restores_the_terminal():
     distinv = [sys.executable, "-m", "distinv"]
     stay = [*distinv, "demo", "--servers", "1", "--orders", "20", "--stay"]

@@ -14,6 +14,7 @@ from distinv.testing.ports import free_port
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(
     ("transport", "said"),

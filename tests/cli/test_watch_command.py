@@ -124,6 +124,7 @@ def test_watch_filters_by_kind_and_prefix(shop: CommandLine) -> None:
     assert reported("--prefix", "only-2", "--limit", "4") == of_one
 
 
+@pytest.mark.slow
 def test_watch_prints_live_changes_until_ctrl_c(shop: CommandLine, watching: Watching) -> None:
     stocked(shop, "live-1")
     people, script = watching("--prefix", "live-"), watching("--progress", "--json")
@@ -141,6 +142,7 @@ def test_watch_prints_live_changes_until_ctrl_c(shop: CommandLine, watching: Wat
         assert process.returncode == 130
 
 
+@pytest.mark.slow
 def test_watch_prints_progress_while_idle(watching: Watching) -> None:
     quiet = watching("--kind", "delete_location", "--progress", "--json", "--timeout", "0.5")
     assert quiet.stdout is not None
@@ -174,6 +176,7 @@ def test_watch_reports_invalid_arguments(
     assert text in ran.err.splitlines()[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_watch_exits_when_its_reader_closes_the_pipe(watching: Watching, backend: str) -> None:
     """`distinv watch | grep -m 1 MUG` must exit without waiting for another change."""

@@ -58,7 +58,7 @@ def address(quick_program: tuple[str, str]) -> Iterator[str]:
         process.terminate()
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_web_conforms_to_its_openapi_document(address: str, tmp_path: Path) -> None:
     with urlopen(f"{address}/readyz") as answer:
         assert json.load(answer)["status"] == "ok"

@@ -48,6 +48,7 @@ def server(tmp_path: Path) -> Iterator[str]:
         yield f"localhost:{cluster.address[1]}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "start", sweep(["patched, preloaded, used", "preloaded, used", "in the worker"], default=1)
 )

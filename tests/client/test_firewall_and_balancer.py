@@ -103,7 +103,7 @@ async def sell_through_a_kill(servers: ServerProcesses, inventory: InventoryClie
     return leader
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_till_behind_a_firewall_sells_through_a_leader_kill(network: Namespaces) -> None:
     async def main() -> None:
         async with ServerProcesses(3, places=network.places, key=new_key()) as servers:

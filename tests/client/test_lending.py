@@ -118,6 +118,7 @@ def test_calls_run_on_the_callers_thread(client: sync.InventoryClient) -> None:
 
 
 # Python warns if Ctrl-C arrives between the creation of a coroutine and its first step.
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:coroutine '(ship|send)' was never awaited")
 @pytest.mark.parametrize("first", sweep(range(16), default=1))
 def test_ctrl_c_at_any_point_keeps_outcomes_truthful(
@@ -146,6 +147,7 @@ def test_ctrl_c_at_any_point_keeps_outcomes_truthful(
     assert not client.warnings
 
 
+@pytest.mark.slow
 def test_interrupted_command_without_key_is_applied_once_and_watches_continue(
     client: sync.InventoryClient,
 ) -> None:
@@ -190,6 +192,7 @@ def test_timeout_from_signal_handler_is_not_taken_for_a_network_error(
     assert client.available("MUG") == STOCK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["_Table.enter", "Endpoint.flush", "OpenCalls.finish"])
 def test_signal_handler_can_call_the_client_that_it_interrupts(
     client: sync.InventoryClient, function: str, monkeypatch: pytest.MonkeyPatch

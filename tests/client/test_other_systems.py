@@ -22,13 +22,14 @@ from distinv.testing.processes import ServerProcesses
 WINDOWS_PYTHON = shlex.split(os.environ.get("DISTINV_WINDOWS_PYTHON", ""))
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(
     ("system", "python"),
     [
         ("win32", [sys.executable]),
-        pytest.param("darwin", [sys.executable], marks=pytest.mark.sweep),
+        pytest.param("darwin", [sys.executable], marks=pytest.mark.slow),
         ("win32", WINDOWS_PYTHON),
     ],
     ids=["like-windows", "like-macos", "python-for-windows"],

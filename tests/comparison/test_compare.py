@@ -23,6 +23,8 @@ from benchmarks.peers.programs import Program, missing_dependency, running
 from benchmarks.turns import Loop
 from benchmarks.workload import SKUS
 
+pytestmark = pytest.mark.slow
+
 
 @define(eq=False)
 class Fake:
@@ -140,7 +142,6 @@ def test_missing_dependency_message_says_how_to_install_it() -> None:
 
 
 @pytest.mark.parametrize("late", [False, True])
-@pytest.mark.sweep
 def test_echo_baseline_responds(
     tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

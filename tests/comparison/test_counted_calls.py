@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from benchmarks import calls
+
+pytestmark = pytest.mark.slow
 
 
 def test_call_count_per_sale_is_deterministic(monkeypatch):

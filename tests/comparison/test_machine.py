@@ -6,7 +6,11 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from benchmarks.machine import cpu_us, family_cpu_us
+
+pytestmark = pytest.mark.slow
 
 # The kernel counts in steps of up to 10 ms.
 BUSY = "import time\nwhile time.process_time() < 0.3: pass\nprint(flush=True)\ninput()"

@@ -21,6 +21,8 @@ from benchmarks.peers import STOCK_SYSTEMS
 from benchmarks.peers.api import Promises, Ship
 from benchmarks.workload import PLENTY, SKUS
 
+pytestmark = pytest.mark.slow
+
 
 @define(eq=False)
 class Fake:
@@ -161,7 +163,6 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> History:
 
 
 @pytest.mark.parametrize("name", STOCK_SYSTEMS)
-@pytest.mark.sweep
 def test_systems_have_the_same_history_and_ship_atomically(name: str, history: History) -> None:
     system = STOCK_SYSTEMS[name]
     if system.missing():

@@ -5,10 +5,14 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from benchmarks.history import History
 from benchmarks.stores import padded_store_of
 from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.scrub import Scrub, check_on_opening
+
+pytestmark = pytest.mark.slow
 
 
 def test_padded_store_has_checksums_and_passes_the_scrub(tmp_path: Path) -> None:

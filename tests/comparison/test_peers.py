@@ -9,6 +9,8 @@ import pytest
 from benchmarks.peers.programs import version_of
 from benchmarks.peers.redis_aof import RedisAof
 
+pytestmark = pytest.mark.slow
+
 
 def install(directory: Path, monkeypatch: pytest.MonkeyPatch, name: str, says: str) -> None:
     program = directory / name

@@ -16,6 +16,8 @@ from benchmarks.gap import Kill
 from benchmarks.parts import PARTS
 from distinv.testing.server_process import ServerFailed
 
+pytestmark = pytest.mark.slow
+
 
 def figures(value: float) -> dict[str, float]:
     return {"median": value, "min": value, "max": value}

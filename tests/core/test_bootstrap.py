@@ -249,6 +249,7 @@ def test_own_beacons_and_beacons_of_other_names_are_ignored(source: int, name: s
     assert cluster.messages(Join) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", sweep([(1, 2, 3), (3, 2, 1), (2, 1, 3)], default=1))
 def test_vanished_cluster_does_not_block_bootstrap_permanently(
     order: tuple[int, ...],

@@ -140,7 +140,7 @@ def test_fewer_than_twice_the_expected_servers_never_form_two_clusters(block: in
 
 
 @pytest.mark.parametrize("expect", ["none", "some"])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_every_server_joins_a_cluster_if_the_expected_count_is_too_low(expect: str) -> None:
     """Partitioned servers may form separate clusters, but each cluster must be valid."""
     clusters: Counter[int] = Counter()
@@ -183,7 +183,7 @@ def test_mixed_expect_values_never_put_a_server_in_two_clusters(block: int) -> N
 # --- sensitivity of the schedules -----------------------------------------------------------------
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_schedules_contain_the_intended_faults() -> None:
     """The schedules include rival proposals, crashed proposers, late servers and second attempts.
 

@@ -150,6 +150,7 @@ def test_leader_does_not_stamp_entries_with_a_jumped_clock() -> None:
     assert abs(log_time_us(cluster)) < SKEW, "log time must follow the corrected clock immediately"
 
 
+@pytest.mark.slow
 def test_leader_does_not_trust_a_clock_jump_while_a_voter_is_down() -> None:
     """The crashed voter agreed with the leader before the jump, and the remaining voter has the
     correct time.
@@ -352,6 +353,7 @@ def test_log_time_advances_after_a_snapshot() -> None:
     assert_time_advances(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("quick_settling")
 def test_clocks_eventually_catch_up_with_log_time() -> None:
     cluster = CoreCluster()

@@ -280,6 +280,7 @@ def test_lagging_server_is_not_chosen_for_its_better_clock() -> None:
     assert cluster.run(200, lambda: cluster[2].serves)
 
 
+@pytest.mark.slow
 def test_failed_transfers_to_the_same_server_back_off() -> None:
     """The successor can reach only the leader, so it gets two promises out of five.
 

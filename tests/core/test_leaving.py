@@ -119,6 +119,7 @@ def test_expiry_ticks_do_not_delay_a_leadership_transfer(slow_ms: int) -> None:
     assert cluster.run(3_000, lambda: cluster.leader is cluster[2])
 
 
+@pytest.mark.slow
 def test_learner_replaces_a_crashed_voter_when_the_set_shrinks() -> None:
     cluster = running_cluster(5, 1, Timing())
     write_as_clients_do(cluster)
@@ -160,6 +161,7 @@ def test_voter_set_does_not_shrink_if_the_replacement_has_a_slow_disk(sync_ms: i
     assert seen == {(1, 2, 3), (1, 2, 4)}
 
 
+@pytest.mark.slow
 def test_brief_disk_stall_of_a_replacement_does_not_shrink_the_set() -> None:
     cluster = running_cluster(3, 1, Timing())
     write_as_clients_do(cluster)
@@ -319,6 +321,7 @@ def test_leadership_is_stable_when_all_voters_ask_to_leave(learners: int, latenc
     assert terms(cluster) < 7
 
 
+@pytest.mark.slow
 def test_leader_can_leave_although_a_voter_has_a_wrong_clock() -> None:
     cluster = CoreCluster(3)
     cluster.announce()
@@ -333,6 +336,7 @@ def test_leader_can_leave_although_a_voter_has_a_wrong_clock() -> None:
     assert 3 not in voters_of(cluster.leader)
 
 
+@pytest.mark.slow
 def test_preempt_skips_the_highest_id_if_its_clock_is_wrong() -> None:
     cluster = CoreCluster(3, preempt=True)
     cluster[3].skew_us = 20_000 * MS

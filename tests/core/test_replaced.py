@@ -62,6 +62,7 @@ def test_existing_learner_does_not_replace_a_voter_with_the_same_name() -> None:
     assert cluster[1].node.voters == (1, 2, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("down_ms", [1_500, 5_000])
 def test_restarted_leader_keeps_its_vote_if_a_learner_has_the_same_name(down_ms: int) -> None:
     """The next leader has had no response from the old leader, and only then meets a learner with

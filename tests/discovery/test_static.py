@@ -128,6 +128,7 @@ async def test_refresh_does_not_resolve_names_again_right_after_startup(
     assert discovery.targets() == (("10.0.0.1", 4747),)
 
 
+@pytest.mark.slow
 async def test_slow_lookup_does_not_block_startup(names: DnsRecords) -> None:
     names["s1"] = ["10.0.0.1"]
     with anyio.fail_after(5):

@@ -32,6 +32,7 @@ def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
         yield servers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", documented_blocks("program"), ids=str)
 def test_quickstart_program_sells_an_order(
     block: Block,

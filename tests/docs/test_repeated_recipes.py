@@ -137,6 +137,7 @@ def cancel(store):
     raise Cancelled
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recipe", RECIPES.values(), ids=RECIPES)
 def test_recipe_takes_effect_once(recipe):
     with shop() as (store, _):

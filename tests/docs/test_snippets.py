@@ -50,6 +50,7 @@ def test_snippet_defines_a_function_or_class(block: Block) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", documented_blocks("election"), ids=str)
 def test_election_snippet_elects_a_leader(block: Block) -> None:
     """The election itself, and not just the watchdog, nominates leaders under simulated faults."""

@@ -129,6 +129,7 @@ def reader(
     reader.end()
 
 
+@pytest.mark.slow
 def test_tutorial_output_matches_the_page(reader: Reader) -> None:
     for block in _BLOCK.finditer(PAGE.read_text("utf-8")):
         match block["language"]:

@@ -53,7 +53,7 @@ def run(run_main: Run) -> Run:
     return partial(run_main, benchmarks, "--rounds", 1)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
     found = run(
         *("updates", "reads", "memory", "--seconds", "0.1", "--callers", "4", "--levels", "1000"),
@@ -67,14 +67,14 @@ def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
     assert found["memory_mb"]["full"]["min"] > 0
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_gap_benchmark_measures_leader_kill(run: Run) -> None:
     gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
     assert gaps["killed"]["median"] > 0
     assert 0 in gaps["usual"]["per_s"]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_curve_reports_every_point() -> None:
     """Call `measure` directly, because `main` fails if a slow machine yields an empty round."""
     options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1"])
@@ -87,14 +87,14 @@ def test_curve_reports_every_point() -> None:
 
 
 @pytest.mark.parametrize("runs", [3])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_every_start_order_bootstraps_one_cluster(run: Run, runs: int) -> None:
     found = run("births", "--runs", runs, "--side-by-side", runs)["births"]
     assert (found["runs"], found["good"], found["problems"]) == (runs, runs, [])
     assert found["born_s"].keys() == set(["within 50 ms", "500 ms apart", "one late"][:runs])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_lagging_server_catches_up_from_snapshot(run: Run) -> None:
     found = run("come-back", "--commands", "400", "--keep", "5")["come_back"]
     assert found["by_snapshot"]
@@ -102,14 +102,14 @@ def test_lagging_server_catches_up_from_snapshot(run: Run) -> None:
     assert len(found["digests"]) == len(found["state_digests"]) == 1
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_all_servers_are_replaced_under_load(run: Run) -> None:
     found = run("replace", "--orders", "500")["replace"]
     assert [server["snapshots"] for server in found["servers"]] == [1, 1, 1]
     assert (found["failed"], found["is_stock_exact"]) == ([], True)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_new_server_becomes_voter_under_write_load(run: Run) -> None:
     few = ("--levels", "3000", "--keep", "2", "--seconds", "0.1")
     found = run("million", *few)["million"]
@@ -119,7 +119,7 @@ def test_new_server_becomes_voter_under_write_load(run: Run) -> None:
     assert len(found["digests"]) == 1
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_rolling_restart_fails_no_calls(run: Run) -> None:
     found = run("rolling", "--callers", "8", "--transfers", "1")["rolling"]
     assert (found["failed_count"], found["rounds"], found["transfers"]) == (0, 1, 1)
@@ -128,7 +128,7 @@ def test_rolling_restart_fails_no_calls(run: Run) -> None:
 
 
 @pytest.mark.parametrize("switches", [8])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_switches_and_leader_kills_fail_no_calls(
     run: Run, switches: int, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -141,7 +141,7 @@ def test_switches_and_leader_kills_fail_no_calls(
     assert "on all 3; on all 3" in capfd.readouterr().out
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_transport_benchmark_compares_a_cluster_and_a_client(
     run: Run, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -151,7 +151,7 @@ def test_transport_benchmark_compares_a_cluster_and_a_client(
     assert capfd.readouterr().out.count("TCP / UDP = ") == 2
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_long_day_reports_every_stretch_and_the_maintenance(run: Run) -> None:
     found = run("long-day", "--orders", "300")
     assert [row["orders"] for row in found["long_day"]["rows"]] == list(range(10, 301, 10))
@@ -160,7 +160,7 @@ def test_long_day_reports_every_stretch_and_the_maintenance(run: Run) -> None:
     long_day.show(found)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_workers_benchmark_measures_every_goal_and_a_baseline() -> None:
     """Call `measure` directly, because `main` fails if PostgreSQL is not installed."""
     small = ["--rounds", "1", "--seconds", "0.5", "--orders", "100"]
@@ -172,7 +172,7 @@ def test_workers_benchmark_measures_every_goal_and_a_baseline() -> None:
     assert measured > {(what, peer) for what in goals.GOALS for peer in ("distinv", "baseline")}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
 def test_cluster_keeps_selling_when_the_leader_has_a_slow_disk(run: Run) -> None:
     (found,) = run("slow-disk", "--seconds", "1")["slow_disk"]["rounds"]["distinv"]
@@ -180,7 +180,7 @@ def test_cluster_keeps_selling_when_the_leader_has_a_slow_disk(run: Run) -> None
     assert (found["failed"], found["wrong_units"]) == (0, 0)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_sizing_separates_measured_from_extrapolated_figures(
     run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -199,7 +199,7 @@ def test_sizing_separates_measured_from_extrapolated_figures(
 
 
 @pytest.mark.parametrize("streams", [1_000])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_all_event_streams_get_every_sale(
     run: Run, streams: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

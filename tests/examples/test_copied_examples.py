@@ -27,7 +27,7 @@ PLUGINS = {
     "mdns_discovery": "client_is_heard and trio",
     "unix_transport": "asyncio and (intact or closing or explicit_port)",
 }
-"""Each plugin, with the part of its conformance suite that runs outside the sweeps."""
+"""Each plugin, with the part of its conformance suite that runs by default."""
 SHORT = [EXAMPLES / f"{name}.py" for name in PROGRAMS]
 SHORT += [EXAMPLES / "plugins" / f"{name}.py" for name in PLUGINS]
 MAX_WAIT_S = 200
@@ -58,6 +58,7 @@ def output_of(process: subprocess.Popen, status: int = 0) -> str:
     return output
 
 
+@pytest.mark.slow
 def test_copied_programs_work_together(tmp_path: Path) -> None:
     cluster = f"shop-{secrets.token_hex(4)}"
     with ExitStack() as stack:
@@ -111,12 +112,12 @@ def run_suites(directory: Path, selection: dict[str, str]) -> None:
     assert set(re.findall(r"^(\w+)/.* PASSED", done.stdout, re.MULTILINE)) == set(selection)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_copied_plugins_pass_a_part_of_their_suites(tmp_path: Path) -> None:
     run_suites(tmp_path, PLUGINS)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLUGINS)
 def test_copied_plugin_passes_its_suite(name: str, tmp_path: Path) -> None:
     # The mDNS plugin is slow and works in threads, so one event loop is enough.

@@ -82,7 +82,7 @@ def run_example(
     return run_and_check
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_flash_sale(run_example: RunExample) -> None:
     report = run_example(
         *(flash_sale, "--terminals", 10, "--units", 5, "--loss", 0.2, "--backend", "trio")
@@ -91,7 +91,7 @@ def test_flash_sale(run_example: RunExample) -> None:
     assert len(report["servers"]) == 3
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_online_retail_survives_leader_kill(run_example: RunExample, tmp_path: Path) -> None:
     report = run_example(
         *(online_retail, tmp_path / "sample.csv", "--sample", SAMPLE_INVOICES),
@@ -103,6 +103,7 @@ def test_online_retail_survives_leader_kill(run_example: RunExample, tmp_path: P
     assert sum(counts) == report["invoices"] == report["references"] > SAMPLE_INVOICES / 2
 
 
+@pytest.mark.slow
 def test_online_retail_rejects_orders_without_stock(
     run_example: RunExample, tmp_path: Path
 ) -> None:
@@ -114,7 +115,7 @@ def test_online_retail_rejects_orders_without_stock(
     assert report["references"] + report["refused"] == report["invoices"]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_voter_count_stays_odd_as_the_cluster_grows_and_shrinks(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -127,7 +128,7 @@ def test_voter_count_stays_odd_as_the_cluster_grows_and_shrinks(
     assert len(report["servers"]) == 3
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_lost_majority_example_recovers_from_both_outages(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -144,7 +145,7 @@ def test_lost_majority_example_recovers_from_both_outages(
     assert len(report["servers"]) == 3
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_flash_sale_with_baskets_accounts_for_every_unit(run_example: RunExample) -> None:
     report = run_example(
         *(flash_sale_baskets, "--terminals", 16, "--units", 6),
@@ -156,7 +157,7 @@ def test_flash_sale_with_baskets_accounts_for_every_unit(run_example: RunExample
     assert report["refused"] == sum(report["missing"].values()) > 0
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_abandoned_carts_expire_identically_on_all_servers(run_example: RunExample) -> None:
     report = run_example(
         *(abandoned_carts, "--carts", 60, "--ttl", 3, "--terminals", 4, "--backend", "trio")
@@ -166,7 +167,7 @@ def test_abandoned_carts_expire_identically_on_all_servers(run_example: RunExamp
     assert len(report["servers"]) == 3
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -> None:
     report = run_example(stocktake, "--articles", 200, "--differences", 20, "--terminals", 3)
     assert (report["articles"], report["differences"]) == (200, 20)
@@ -175,7 +176,7 @@ def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -
     assert first != then
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> None:
     report = run_example(
         offline_till, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
@@ -186,7 +187,7 @@ def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> N
     assert report["met"] < report["parked_orders"]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_nightly_import_completes_after_kill_and_rerun(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -199,7 +200,7 @@ def test_nightly_import_completes_after_kill_and_rerun(
     assert report["from_the_killed_run"] + report["from_the_second_run"] == 5_000
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_two_clusters_with_the_same_name_either_warn_or_merge(run_example: RunExample) -> None:
     report = run_example(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
@@ -242,7 +243,7 @@ def test_usage_error_prints_message_without_traceback(
     assert "Traceback" not in stderr
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_till_sells_through_reference_servers(tmp_path: Path) -> None:
     """Both scripts run on asyncio and on trio."""
     cluster = f"shop-{secrets.token_hex(4)}"

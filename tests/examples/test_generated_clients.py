@@ -13,7 +13,7 @@ from anyio.from_thread import start_blocking_portal
 
 from distinv.testing.processes import ServerProcesses
 
-pytestmark = pytest.mark.sweep
+pytestmark = pytest.mark.slow
 
 CLIENTS = Path(__file__).parents[2] / "examples" / "clients"
 FOR_TYPESCRIPT = shutil.which("openapi-typescript") or ""

@@ -58,6 +58,7 @@ async def test_fastapi_product_page_works_right_after_startup_and_during_an_outa
             assert (await web.get("/products/MUG")).json() == {"name": "Mug", "available": 3}
 
 
+@pytest.mark.slow
 def test_django_shop(monkeypatch):
     import django_shop
     from django.test import Client

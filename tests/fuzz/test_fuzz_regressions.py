@@ -201,6 +201,7 @@ def test_duplicate_cluster_names_do_not_flood_the_log_file() -> None:
     assert len(scenario.engine.context.lines) - lines <= scenario.net.config.limits.servers_max + 2
 
 
+@pytest.mark.slow
 def test_server_remembers_a_limited_number_of_rejected_bootstrap_offers() -> None:
     """Regression: the persisted list grew without limit if two of three voters always rejected."""
     scenario = Scenario(BLANK)
@@ -225,6 +226,7 @@ def test_pending_read_index_requests_are_bounded() -> None:
     assert len(scenario.node.role._follower_reads) <= scenario.net.config.limits.pending_reads  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 def test_reads_that_wait_forever_are_dropped_when_their_client_is_gone() -> None:
     """Regression: such reads filled the table permanently and blocked all `min_seq` reads."""
     scenario = Scenario(LEADER)
@@ -248,6 +250,7 @@ def test_datagram_with_many_snapshot_requests_gets_only_one_chunk() -> None:
     assert limits.snapshot_chunk_bytes < kept < 2 * limits.snapshot_chunk_bytes
 
 
+@pytest.mark.slow
 def test_repeated_snapshot_requests_do_not_copy_the_store_each_time() -> None:
     """Regression: each request aborted the running transfer and made a new copy of the store."""
     scenario = Scenario(LEADER)
@@ -268,6 +271,7 @@ def test_repeated_snapshot_requests_do_not_copy_the_store_each_time() -> None:
     assert 1 < made <= 6 + scenario.net.now // rest_us
 
 
+@pytest.mark.slow
 def test_pending_admin_requests_are_bounded() -> None:
     scenario = Scenario(LEADER)
     limits, role = scenario.net.config.limits, scenario.node.role
@@ -426,6 +430,7 @@ def test_conflicting_histories_do_not_cause_endless_retries() -> None:
     assert progress.mode is Mode.PROBE
 
 
+@pytest.mark.slow
 def test_fuzz_targets_do_not_report_correct_behavior_as_failure() -> None:
     """Covers a key box with an extra byte, and cluster settings with a later release's limit."""
     tickets = TARGETS["tickets"].make(0)

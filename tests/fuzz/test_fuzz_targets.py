@@ -64,6 +64,7 @@ def _functions(node: ast.AST, within: tuple[str, ...]) -> Iterator[str]:
             yield from _functions(child, within)
 
 
+@pytest.mark.slow
 def test_every_parser_of_untrusted_input_has_a_fuzz_target() -> None:
     functions = untrusted_functions()
     covered = {function for target in TARGETS.values() for function in target.covers}
@@ -71,6 +72,7 @@ def test_every_parser_of_untrusted_input_has_a_fuzz_target() -> None:
     assert sorted(covered) == sorted(set(functions))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("inputs", sweep([100, 600], default=1))
 def test_short_campaign_finds_no_failure(name: str, inputs: int) -> None:
@@ -88,7 +90,7 @@ def test_decoder_survives_arbitrary_bytes(name: str, data: bytes) -> None:
     shared_fuzz(name).feed(data)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DECODERS)
 @settings(LITTLE, max_examples=60)
 @given(
@@ -107,7 +109,7 @@ def test_decoder_survives_edited_examples(
     shared_fuzz(name).feed(data[: len(data) - cut] if cut < len(data) else data)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("name", STATEFUL)
 @settings(LITTLE, max_examples=6)
 @given(inputs=st.lists(st.binary(max_size=120), max_size=40))
@@ -177,7 +179,7 @@ def whole(kind: type) -> st.SearchStrategy[Any]:
     )
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", get_args(Message), ids=lambda kind: str(kind.__name__))
 @settings(LITTLE, max_examples=20)
 @given(data=st.data())
@@ -208,7 +210,7 @@ def test_same_seed_gives_same_inputs_and_outcomes(name: str) -> None:
         ("follower", inbox._SNAPSHOT_MESSAGES, {"takers", "snapshot bytes"}),
     ],
 )
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_fuzzed_messages_from_a_trusted_peer_change_the_server_state(
     role: str, theme: tuple[type, ...], tables: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -228,6 +230,7 @@ def test_fuzzed_messages_from_a_trusted_peer_change_the_server_state(
     assert outcomes["taken"] > outcomes["dropped"]
 
 
+@pytest.mark.slow
 def test_datagrams_without_the_cluster_key_do_not_increase_memory_use() -> None:
     fuzz = Outsider(4)
     inputs = [fuzz.generate() for _ in range(3_000)]

@@ -76,6 +76,7 @@ def read(random, table, model):
         assert table.get(*key) == model.get(key)
 
 
+@pytest.mark.slow
 def test_table_matches_a_dict_before_during_and_after_its_conversion(database):
     for random in map(Random, range(60)):
         table, model = new_table(database, complete=False), {}

@@ -129,6 +129,7 @@ def replayed(records: Records) -> ReferenceModel:
     return model
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(20), default=3))
 def test_cluster_matches_reference_model_despite_restarts(seed: int) -> None:
     backend, options = jumping_clock("asyncio")

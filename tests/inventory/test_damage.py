@@ -80,7 +80,7 @@ def test_missing_or_changed_row_is_noticed_in_every_table(shop, path, table, cha
     assert shop.outcome(path.read_bytes()) in ("refused", "found by the scrub")
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_random_damage_gives_no_wrong_answer(shop):
     outcomes = {shop.outcome(damage(shop.data, Random(seed))) for seed in range(20)}
     assert "refused" in outcomes

@@ -310,6 +310,7 @@ async def test_lowered_limit_takes_effect_until_it_is_raised_again(
         assert await case.probe(shop, 2 * case.low)
 
 
+@pytest.mark.slow
 @on_both
 @pytest.mark.parametrize("name", RAISABLE)
 async def test_limit_above_its_default_takes_effect(tmp_path: Path, kind: str, name: str) -> None:

@@ -83,6 +83,7 @@ def assert_every_check_passes(path: Path) -> None:
     assert_snapshot_passes(server / STORE_FILE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", HARMLESS)
 def test_store_is_intact_after_a_database_tool(tmp_path: Path, script: str) -> None:
     path, clock = tmp_path / "shop", Clock()
@@ -121,6 +122,7 @@ def test_addition_that_affects_writes_is_reported_with_its_remedy(
     assert verify(store).problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("values", [[1], [2**63 - 1], [1, 2**63 - 1]], ids=str)
 @pytest.mark.parametrize("name", fields_dict(SharedLimits))
 def test_store_is_intact_after_a_limit_changes(

@@ -136,7 +136,7 @@ def store():
     assert not OPEN_ATTEMPTS
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize(("commit", "clients", "protocol"), [*product(COMMITS, (1, 2), (3, 4))])
 def test_no_schedule_releases_what_the_other_attempt_relies_on(store, commit, clients, protocol):
     shops = [Stepped(store, protocol) for _ in range(clients)]

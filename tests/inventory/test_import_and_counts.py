@@ -51,7 +51,7 @@ def test_superseded_line_can_be_counted_again_by_an_import(shop: InventoryStore)
 
 
 @pytest.mark.parametrize(("stocktakes", "import_id"), [(3, "monday"), (4, None)])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_set_import_fits_beside_full_stocktakes(stocktakes: int, import_id: str | None) -> None:
     skus = [f"S{number:04}" for number in range(5_000)]
     with InventoryStore() as store:

@@ -199,6 +199,7 @@ def entries(shop: Shop, kind: str) -> int:
     return shop.machine._database.execute(select).fetchone()[0] // size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", sweep([True, False], default=1))
 def test_key_filter_recognizes_new_keys_and_never_hides_a_used_one(
     monkeypatch: pytest.MonkeyPatch, restarts: bool
@@ -224,7 +225,7 @@ def test_key_filter_recognizes_new_keys_and_never_hides_a_used_one(
         assert (len(index.keys.new), statements) == (500, [])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_keys_move_through_the_tiers_until_they_expire(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -112,7 +112,7 @@ def real() -> list[Movement]:
     return retail_data.movements(retail_data.read_lines(REAL))
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_month_of_real_sales_succeeds_with_enough_opening_stock(real: list[Movement]) -> None:
     store, counts = replay(real, retail_data.opening_stock(real))
     assert counts == {"purchase": 1_552, "receive": 301, "adjust": 140}
@@ -121,7 +121,7 @@ def test_month_of_real_sales_succeeds_with_enough_opening_stock(real: list[Movem
     assert store.machine.problems() == []
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_month_of_real_sales_is_partly_rejected_with_low_opening_stock(
     real: list[Movement],
 ) -> None:

@@ -266,6 +266,7 @@ def test_workbook_sheet_is_detected_or_selected(tmp_path: Path) -> None:
 TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=9)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(TEXT.filter(bool), st.integers(-(2**63), 2**63 - 1)), min_size=1))
 def test_written_rows_round_trip(rows: list[tuple[str, int]]) -> None:
     """A SKU can be any text, including quotation marks, line endings and formula-like strings."""

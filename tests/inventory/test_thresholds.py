@@ -155,6 +155,7 @@ def low_stock(machine: StateMachine) -> int:
             return count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("agreed", ["before", "after"])
 def test_low_stock_list_is_complete_after_a_location_becomes_unsellable(agreed: str) -> None:
     """Protocol 1 signals only the first 1,000 items, and protocol 2 signals all of them.

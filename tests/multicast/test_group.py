@@ -230,6 +230,7 @@ def test_more_gaps_than_fit_in_one_request_are_repaired() -> None:
 # --- stability and flow control ---------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_sender_discards_segments_that_all_receivers_have() -> None:
     net = Net(4, loss=0.1)
     net.settle()
@@ -316,6 +317,7 @@ def test_peer_that_loses_multicast_uses_its_link_and_later_rejoins() -> None:
 # --- without multicast ------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_group_falls_back_to_links_without_multicast_and_warns_once() -> None:
     net = Net(4, loss=1.0)
     for number in range(3_000):

@@ -97,6 +97,7 @@ def recorded_examples(name):
     return found
 
 
+@pytest.mark.slow
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
     public = {each for each in d.OPERATION_SINCE if each.right != "operate"}
@@ -148,6 +149,7 @@ def checked_locations(steps, store):
     return set()
 
 
+@pytest.mark.slow
 @every_command
 def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name):
     for steps, record in recorded_examples(name):
@@ -357,6 +359,7 @@ async def by_route(http, name, arguments):
     return await http.request(route.method, path, params=query, headers=headers, json=body)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @every_command
 async def test_http_request_has_the_same_effect_as_the_method(name):
@@ -394,6 +397,7 @@ def may_be_rejected(steps):
     return operation.across is d.Across.REJECTED and len(numbers) > 1
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @every_command
 async def test_partitions_apply_a_command_fully_or_reject_it(name):

@@ -14,7 +14,7 @@ _ABOUT_RESULTS = ("_dates", "_iterators")
 
 def pytest_itemcollected(item: pytest.Function) -> None:
     if item.path.stem.endswith(_ABOUT_RESULTS) and "trio" in item.name:
-        item.add_marker(pytest.mark.sweep)
+        item.add_marker(pytest.mark.slow)
 
 
 @pytest.fixture(params=["asyncio", "trio"])

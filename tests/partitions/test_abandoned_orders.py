@@ -79,6 +79,7 @@ def test_scans_for_abandoned_orders_are_at_least_one_order_timeout_apart() -> No
     assert min(abandoned.SCAN_INTERVAL_S) * 1e6 >= TTL_US
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("frequent_scans")
 @pytest.mark.parametrize(("sku", "expected"), [(A, UNSOLD), (C, SOLD)])
 async def test_only_clients_that_sell_finish_abandoned_orders(sku: str, expected: object) -> None:
@@ -101,6 +102,7 @@ async def test_order_seen_by_only_one_scan_is_not_aborted() -> None:
         assert [each.state for each in await shop.partition(A).list_reservations()] == ["fulfilled"]
 
 
+@pytest.mark.slow
 async def test_abandoned_order_is_finished_as_partitions_come_back() -> None:
     async with stocked() as (shop, clusters):
         await crash(clusters, A, Fulfill)

@@ -211,8 +211,9 @@ def check(seed: int) -> None:
         raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "seeds", [range(10), pytest.param(range(10, 100), marks=pytest.mark.sweep)], ids=str
+    "seeds", [range(10), pytest.param(range(10, 100), marks=pytest.mark.slow)], ids=str
 )
 def test_order_is_sold_once_in_all_partitions_or_none(seeds: range) -> None:
     for seed in seeds:

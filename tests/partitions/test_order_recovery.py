@@ -61,6 +61,7 @@ async def test_order_succeeds_if_a_concurrent_retry_reserved_its_stock(retry_dec
         assert await stock(shop) == [(9, 9), (0, 0), (10, 10)]
 
 
+@pytest.mark.slow
 async def test_retrying_a_sold_order_never_raises_unavailable() -> None:
     async with stocked() as (shop, clusters):
         await shop.ship(ORDER, idempotency_key="k")
@@ -119,6 +120,7 @@ async def test_resending_undecided_order_with_its_key_finishes_it() -> None:
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sku", "steps"), [(A, [Reserve, Fulfill]), (B, [Reserve, Commit, Fulfill])]
 )

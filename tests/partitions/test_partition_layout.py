@@ -121,6 +121,7 @@ async def write_old_layout(clusters: list[MemoryCluster]) -> None:
             await plain.put_item(LAYOUT_SKU, unit="each")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", [False, True])
 @on_one_loop
 async def test_empty_partition_is_rejected(old: bool, tmp_path: Path) -> None:
@@ -136,12 +137,14 @@ async def test_empty_partition_is_rejected(old: bool, tmp_path: Path) -> None:
             assert not await plain.list_items()
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_partition_of_another_inventory_is_rejected(tmp_path: Path) -> None:
     async with stocked() as (_, (one, _, three)), stocked() as (_, (_, other, _)):
         await assert_second_is_rejected([one, other, three], tmp_path / "a.csv", "different invent")
 
 
+@pytest.mark.slow
 async def test_layout_is_rechecked_if_cluster_changes_during_a_read() -> None:
     async with (
         stocked() as (shop, _),
@@ -215,6 +218,7 @@ async def test_empty_cluster_can_be_declared_a_partition() -> None:
             assert [each.on_hand for each in await shop.levels([A, B])] == [10, 0]
 
 
+@pytest.mark.slow
 @in_real_time
 async def test_repartitioning_never_puts_quarantined_stock_on_sale(tmp_path: Path) -> None:
     with InventoryStore() as old:

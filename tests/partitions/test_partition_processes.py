@@ -71,7 +71,7 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
     [
         DECISION - 1,
         DECISION,
-        *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2, 3, 4, 7, 8)),
+        *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 2, 3, 4, 7, 8)),
     ],
 )
 def test_order_of_killed_process_is_finished_by_another_process(
@@ -88,6 +88,7 @@ def test_order_of_killed_process_is_finished_by_another_process(
     assert sorted(lines) == sorted(ORDER.items())
 
 
+@pytest.mark.slow
 def test_retry_continues_the_order_of_a_killed_process(
     shop: sync.PartitionedClient, options: list[str]
 ) -> None:

@@ -75,6 +75,7 @@ async def test_seq_needs_a_single_sku(tmp_path: Path) -> None:
                 await read()
 
 
+@pytest.mark.slow
 async def test_deleted_location_is_listed_if_any_partition_had_stock_there() -> None:
     async with stocked() as (shop, _):
         await shop.put_location("fair")
@@ -88,6 +89,7 @@ async def test_deleted_location_is_listed_if_any_partition_had_stock_there() -> 
             await shop.list_levels(location="typo", at=at)
 
 
+@pytest.mark.slow
 @in_real_time
 async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -> None:
     async with stocked() as (shop, _):

@@ -10,6 +10,7 @@ from distinv.api import paging
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newest_first", [False, True])
 @pytest.mark.parametrize("sku", [None, A])
 @pytest.mark.parametrize("query", ["ledger", "list_reservations"])

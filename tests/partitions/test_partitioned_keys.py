@@ -18,6 +18,7 @@ def new_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_TABLE", attempts._Table())
 
 
+@pytest.mark.slow
 async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
     async with stocked() as (shop, clusters):
         before(shop, A, Fulfill, lambda: cut(clusters[0]))
@@ -36,6 +37,7 @@ async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
             await shop.ship(ORDER, idempotency_key="k")
 
 
+@pytest.mark.slow
 async def test_retrying_receive_with_its_generated_key_raises_outcome_unknown() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Receive, lambda: cut(clusters[2]))

@@ -170,6 +170,7 @@ async def test_watch_reports_which_operation_each_line_belongs_to() -> None:
         assert sorted(found) == sorted((sku, f"PO-{n}", n) for sku in (A, B) for n in (1, 2))
 
 
+@pytest.mark.slow
 @in_real_time
 async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Path) -> None:
     with InventoryStore() as store:
@@ -186,6 +187,7 @@ async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Pat
             assert (await shop.digest()).value == store.digest().value
 
 
+@pytest.mark.slow
 async def test_interrupted_import_applies_each_line_once(tmp_path: Path) -> None:
     path = tmp_path / "lines.csv"
     path.write_text("reference,sku,quantity\n" + "".join(f"r,{s},{n}\n" for s, n in ORDER.items()))

@@ -20,6 +20,7 @@ def export(path: Path, status: str = "paid", more: str = "") -> Path:
     return path
 
 
+@pytest.mark.slow
 async def test_overlapping_imports_at_once_sell_each_order_once(tmp_path: Path) -> None:
     async with stocked() as (shop, clusters), client_of(clusters) as other:
         async with anyio.create_task_group() as tasks:
@@ -38,6 +39,7 @@ async def test_older_export_does_not_sell_cancelled_orders(tmp_path: Path) -> No
             assert (report.refused, await stock(shop)) == (asked, UNSOLD)
 
 
+@pytest.mark.slow
 async def test_half_sold_order_is_completed_and_can_be_cancelled(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: 1 / 0)
@@ -51,6 +53,7 @@ async def test_half_sold_order_is_completed_and_can_be_cancelled(tmp_path: Path)
             assert (report.applied, report.errors, await stock(shop)) == (applied, (), UNSOLD)
 
 
+@pytest.mark.slow
 async def test_reinstated_order_is_sold_again_once(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         for status, choice, asked, levels in (

@@ -50,6 +50,7 @@ async def test_single_partition_order_is_one_command() -> None:
         assert await shop.resolve(receipt.idempotency_key) == receipt
 
 
+@pytest.mark.slow
 async def test_unknown_outcome_in_one_partition_can_be_resolved() -> None:
     async with stocked() as (shop, clusters):
         before(shop, B, Ship, lambda: cut(clusters[1]))
@@ -60,6 +61,7 @@ async def test_unknown_outcome_in_one_partition_can_be_resolved() -> None:
         assert await shop.available(B) == 10 - sold
 
 
+@pytest.mark.slow
 async def test_order_is_sold_once_when_a_till_retries_with_the_same_key() -> None:
     key = new_key()
     credential = make_credential(key, make_claims("till", "till"))
@@ -80,6 +82,7 @@ async def test_order_is_sold_once_when_a_till_retries_with_the_same_key() -> Non
         assert await stock(till) == SOLD
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_rejected_order_lists_all_shortages_and_does_not_use_up_its_key() -> None:
     async with stocked() as (shop, _):
@@ -97,6 +100,7 @@ async def test_rejected_order_lists_all_shortages_and_does_not_use_up_its_key() 
         assert not (await shop.ship(ORDER | {C: 11}, idempotency_key="k")).replayed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, "k"])
 async def test_order_aborted_by_finish_orders_starts_over(key: str | None) -> None:
     async with stocked() as (shop, _):
@@ -120,6 +124,7 @@ async def test_finish_orders_completes_an_order_sold_just_before_it_would_abort(
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 async def test_outage_before_the_decision_sells_nothing() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Commit, lambda: cut(clusters[2]))
@@ -133,6 +138,7 @@ async def test_outage_before_the_decision_sells_nothing() -> None:
         assert await stock(shop) == UNSOLD
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sku", "index"), [(A, 0), (C, 2)])
 async def test_outage_at_or_after_the_decision_can_be_resolved(sku: str, index: int) -> None:
     async with stocked() as (shop, clusters):

@@ -5,6 +5,7 @@ import pstats
 from contextlib import AsyncExitStack
 
 import anyio
+import pytest
 
 from distinv import PartitionedClient, calls
 from distinv.testing import MemoryCluster, jumping_loop
@@ -35,6 +36,7 @@ async def calls_per_order(count):
     return pstats.Stats(profile).total_calls / (count * CALLERS * ORDERS)
 
 
+@pytest.mark.slow
 def test_single_partition_order_cost_is_independent_of_partition_count():
     options = {"loop_factory": jumping_loop}
     one, *more = [anyio.run(calls_per_order, n, backend_options=options) for n in (1, 2, 8)]

@@ -29,6 +29,8 @@ from distinv.testing import processes
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
 
+pytestmark = pytest.mark.slow
+
 HERE = Path(__file__).parent
 NEW_OPERATIONS = [
     OPENING,
@@ -69,7 +71,6 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 @pytest.mark.anyio
-@pytest.mark.sweep
 async def test_old_client_computes_correct_stock_with_a_newer_server(release: Path) -> None:
     async with ServerProcesses(1, program=(str(HERE / "later_server.py"),)) as servers:
         arguments = servers.cluster, str(servers.servers[0].place.bind)
@@ -85,7 +86,6 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("release", [*RELEASES.values()][1:], indirect=True)
-@pytest.mark.sweep
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
@@ -117,7 +117,6 @@ async def test_old_live_stock_stays_correct_while_new_operations_run(
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("release", [RELEASES[3]], indirect=True)
-@pytest.mark.sweep
 async def test_rolling_upgrade_without_the_option_keeps_a_limit(
     release: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

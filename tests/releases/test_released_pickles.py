@@ -10,6 +10,8 @@ from released import RELEASES, extract
 
 import distinv
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import pickle, sys, attrs, distinv
 found = {}

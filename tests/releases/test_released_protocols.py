@@ -118,6 +118,7 @@ def test_pinning_problem_names_the_forgotten_step(version, pinned, recorded, exp
     assert pinning_problem(version, 2, pinned, recorded) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", RELEASES)
 def test_pinned_formats_are_those_of_the_released_source(
     protocol: int, tmp_path_factory: pytest.TempPathFactory

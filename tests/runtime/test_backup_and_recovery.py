@@ -62,6 +62,7 @@ async def test_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Pa
         assert await till.available("a") == 0
 
 
+@pytest.mark.slow
 @real_time
 async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)

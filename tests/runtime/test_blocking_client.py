@@ -134,6 +134,7 @@ print(ends, client.level("A").on_hand)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The subprocess creates its own client.
 def test_client_created_before_fork_works_in_every_process(shop: InventoryClient) -> None:
     """This mimics a web server that loads the application and then forks its workers."""
@@ -170,6 +171,7 @@ shop = Shop()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The subprocess creates its own client.
 def test_closing_client_at_interpreter_shutdown_does_not_hang(shop: InventoryClient) -> None:
     """Globals are finalized after the event loop's thread has already stopped."""

@@ -233,6 +233,7 @@ class StallingStorage(FailingStorage):
         super().commit(records)
 
 
+@pytest.mark.slow
 @real_time
 async def test_leader_with_hanging_disk_steps_down(tmp_path: Path) -> None:
     disks: dict[str, StallingStorage] = {}

@@ -189,7 +189,7 @@ async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replyin
         assert [leader.cluster.status().seq] == revoked_at
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 async def test_no_request_fails_during_a_key_rotation(tmp_path: Path) -> None:
     """The rotation takes three steps, and one server is down for part of it."""
     shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
@@ -337,7 +337,7 @@ async def test_revoked_client_receives_no_digest(tmp_path: Path) -> None:
         assert not (await seller.cluster(digest=True)).digest
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_credential_commands_work_across_hosts(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

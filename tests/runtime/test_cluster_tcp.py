@@ -40,6 +40,7 @@ def client(*servers: Address, transport: Any = "tcp") -> InventoryClient:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("anyio_backend", "transports"),
     [("trio", ["tcp"] * 3), ("asyncio", [None] * 3)],

@@ -72,6 +72,7 @@ async def sell_until_sold_out(inventory: InventoryClient, callers: int) -> list[
     return sold
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "group"), ("trio", "fanout")])
 async def test_encrypted_cluster_survives_loss_of_leader(tmp_path: Path, multicast: str) -> None:
     shop = LoopbackCluster(tmp_path, key=new_key(), config=loopback_config())
@@ -88,6 +89,7 @@ async def test_encrypted_cluster_survives_loss_of_leader(tmp_path: Path, multica
         assert len({server.leader for server in servers} - {None}) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "fanout"), ("trio", "group")])
 async def test_static_servers_work_over_a_lossy_network(tmp_path: Path, multicast: str) -> None:
     config = config_of_its_own()
@@ -114,6 +116,7 @@ async def test_static_servers_work_over_a_lossy_network(tmp_path: Path, multicas
             assert len(await sell_until_sold_out(inventory, callers=3)) == 10
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_wrong_key_is_reported_by_client_and_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
@@ -129,6 +132,7 @@ async def test_wrong_key_is_reported_by_client_and_server(
     assert any("the peer has the key" in record.getMessage() for record in caplog.records)
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_client_raises_an_error_if_no_server_is_running(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
@@ -139,6 +143,7 @@ async def test_client_raises_an_error_if_no_server_is_running(tmp_path: Path) ->
             await inventory.level("a")
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_commands_fail_without_a_quorum(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)

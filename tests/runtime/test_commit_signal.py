@@ -58,6 +58,7 @@ async def test_commit_wakes_the_loop_after_the_wait_is_abandoned(committed: Comm
     assert await wakes_loop(committed)
 
 
+@pytest.mark.slow
 async def test_event_loop_never_misses_a_finished_commit(committed: CommitSignal) -> None:
     """Whenever the other thread finishes, either `wait` sees the commit or the loop is woken."""
     for ticket in range(200):

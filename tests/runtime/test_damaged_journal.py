@@ -68,6 +68,7 @@ def files_in(directory):
     return {path.name: path.read_bytes() for path in found}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("where", ["delivery-3", "unused space"])
 async def test_damage_that_the_store_makes_up_for_costs_nothing(tmp_path, count, where):
@@ -107,6 +108,7 @@ async def test_leader_that_cannot_read_an_entry_for_a_joiner_keeps_running(tmp_p
             await eventually(lambda: new.status().seq == 11)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["last write", "whole journal"])
 async def test_server_that_may_have_lost_a_promise_waits_for_a_majority(tmp_path, loss):
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
@@ -153,6 +155,7 @@ async def test_verify_reports_a_journal_without_its_segments(tmp_path):
     assert "which the server has applied" in verify(tmp_path / "node-0").journal_problem
 
 
+@pytest.mark.slow
 async def test_only_the_latest_lost_journal_is_kept(tmp_path):
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
     await make_history(cluster)

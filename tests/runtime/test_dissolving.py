@@ -124,6 +124,7 @@ def alarmed(caplog: pytest.LogCaptureFixture) -> set[str]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("storage", ["journal", "memory"])
 async def test_empty_cluster_dissolves_and_joins_the_cluster_that_has_data(
     tmp_path: Path, storage: str
@@ -144,6 +145,7 @@ async def test_empty_cluster_dissolves_and_joins_the_cluster_that_has_data(
     assert (kept / "store.sqlite3").exists() is (storage == "journal")
 
 
+@pytest.mark.slow
 async def test_cluster_that_only_rejected_commands_dissolves(tmp_path: Path) -> None:
     """The till follows the servers. The reader cannot, because a watch would skip changes."""
     split = SplitNetwork(tmp_path)
@@ -165,6 +167,7 @@ async def test_cluster_that_only_rejected_commands_dissolves(tmp_path: Path) -> 
                 await reader.digest(timeout=3)
 
 
+@pytest.mark.slow
 async def test_cluster_with_the_lower_id_survives_if_both_clusters_are_empty(
     tmp_path: Path,
 ) -> None:
@@ -175,6 +178,7 @@ async def test_cluster_with_the_lower_id_survives_if_both_clusters_are_empty(
         await eventually(lambda: are_one([*north, *south], stays))
 
 
+@pytest.mark.slow
 async def test_two_clusters_with_data_stay_separate_and_log_an_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -202,6 +206,7 @@ async def started(split: SplitNetwork, *addresses: Address) -> AsyncIterator[lis
         yield [await stack.enter_async_context(split.server(each)) for each in addresses]
 
 
+@pytest.mark.slow
 async def test_server_that_was_offline_learns_that_its_cluster_was_dissolved(
     tmp_path: Path,
 ) -> None:
@@ -234,6 +239,7 @@ async def test_single_server_cluster_dissolves(tmp_path: Path) -> None:
         await eventually(lambda: are_one(servers, stays))
 
 
+@pytest.mark.slow
 @both_loops
 async def test_ready_and_serve_methods_still_work_after_the_cluster_dissolves(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
@@ -265,6 +271,7 @@ async def test_ready_and_serve_methods_still_work_after_the_cluster_dissolves(
         group.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_read_only_client_moves_to_the_surviving_cluster(tmp_path: Path) -> None:
     """Reads leave no client data, so the cluster dissolves, and the client detects that."""
     split = SplitNetwork(tmp_path)
@@ -283,6 +290,7 @@ async def test_read_only_client_moves_to_the_surviving_cluster(tmp_path: Path) -
                 await looking.ship({"MUG": 1})
 
 
+@pytest.mark.slow
 async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: Path) -> None:
     """The dissolving cluster rejects the command, and the client waits for the other cluster."""
     split = SplitNetwork(tmp_path)
@@ -302,6 +310,7 @@ async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: 
             assert await looking.available("MUG") == 5
 
 
+@pytest.mark.slow
 async def test_memory_cluster_supports_dissolution() -> None:
     network = CutNetwork()
     network.cut(*[(f"127.0.0.{number}", PORT) for number in (4, 5, 6)])

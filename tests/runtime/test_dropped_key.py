@@ -39,6 +39,7 @@ async def rotate(shop, *, add=True):
         await chief.drop_key(OLD, confirmed=True)
 
 
+@pytest.mark.slow
 async def test_shared_log_server_stops_if_its_only_key_was_dropped(tmp_path):
     shop = FileCluster(tmp_path, key=OLD, bind="127.0.0.1", log=MemoryLogService().open)
     async with running(shop.server(0)):

@@ -47,6 +47,7 @@ async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) 
             await anyio.sleep(0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
 async def test_leader_detects_which_followers_receive_multicast(tmp_path: Path) -> None:
     """This uses real sockets and encryption. A single remaining follower is served by its link."""
@@ -67,6 +68,7 @@ async def test_leader_detects_which_followers_receive_multicast(tmp_path: Path) 
         await work_until(inventory, lambda: not grouped(leader))
 
 
+@pytest.mark.slow
 async def test_network_without_multicast_is_reported(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -88,6 +90,7 @@ async def test_network_without_multicast_is_reported(
             assert grouped(leader_of(servers)) == 0
 
 
+@pytest.mark.slow
 async def test_multicast_is_not_used_on_a_network_with_a_small_mtu(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -178,7 +181,7 @@ def test_each_cluster_has_its_own_multicast_group() -> None:
     assert group_of("shop", key, chosen) == ("239.192.0.7", 5000)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_group_multicast_works_between_hosts() -> None:
     """The servers share a switch, bind to all addresses and have no multicast route."""
     try:

@@ -50,7 +50,7 @@ def network_of(kind: str) -> Iterator[list[Place]]:
 
 
 @pytest.mark.parametrize("kind", PREFIXES)
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_servers_and_clients_find_each_other_and_sell_through_a_kill(kind: str) -> None:
     """One till is given no address. The other is given only the leader, and learns the rest."""
     prefix = PREFIXES[kind]
@@ -85,6 +85,7 @@ def test_servers_and_clients_find_each_other_and_sell_through_a_kill(kind: str) 
         anyio.run(run, places)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_keyless_servers_on_ipv6_loopback_are_found_by_beacon_and_by_name(

@@ -63,6 +63,7 @@ async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, 
             assert len(kept.ledger(reference="paid")) == 1
 
 
+@pytest.mark.slow
 async def test_snapshot_that_continues_the_store_just_replaces_it(tmp_path):
     cluster = short_log(tmp_path)
     async with cluster.server(1) as first, cluster.server(2), cluster.client() as client:

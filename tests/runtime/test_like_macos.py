@@ -122,6 +122,7 @@ async def open_beacon(stack, mac, *, keyless=True, server=True):
     return found
 
 
+@pytest.mark.slow
 async def test_keyless_servers_and_client_find_each_other_and_sync_fully(mac, tmp_path):
     mac.buffer_bytes_max = MAXDGRAM
     settings = evolve(config.test(), network=Network(port=0, beacon_port=mac.beacon_port))

@@ -121,6 +121,7 @@ class TestSharedLog:
     def anyio_backend(self):
         return jumping_clock("asyncio")
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("sales", [0, 12])
     async def test_client_is_rejected_if_a_restore_lost_its_sales(self, sales):
         async with shop() as (site, service), AsyncExitStack() as stack:
@@ -154,6 +155,7 @@ class TestSharedLog:
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
+    @pytest.mark.slow
     async def test_protocol_2_client_is_rejected_if_its_session_id_was_reused(self, monkeypatch):
         """Protocol 2 servers send no marks, and a session's id is its position in the log."""
         monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
@@ -196,6 +198,7 @@ class TestSharedLog:
                     with pytest.raises(OutcomeUnknown):
                         await fresh.resolve(key)
 
+    @pytest.mark.slow
     async def test_restore_makes_existing_watches_and_live_stock_views_fail(self):
         async with shop() as (site, service), site.client() as client, LiveStock(client) as stock:
             backup = copy_of(service)

@@ -58,6 +58,7 @@ def within() -> Iterator[None]:
         yield
 
 
+@pytest.mark.slow
 async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, config=brisk())
     async with AsyncExitStack() as stack:

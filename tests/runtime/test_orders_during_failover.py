@@ -72,7 +72,7 @@ class Desk:
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.sweep
+@pytest.mark.slow
 async def test_ledger_explains_every_unit_after_the_leader_is_killed(
     quick_program: tuple[str, str],
 ) -> None:

@@ -26,6 +26,7 @@ async def mismatch_of(client: InventoryClient) -> HistoryMismatch:
                 return caught.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize("keep_numbers", [True, False])
 @pytest.mark.parametrize("to_shared_log", [True, False])

@@ -53,6 +53,7 @@ async def test_killed_server_process_restarts_and_catches_up(
     assert (tmp_path / "server-1" / "journal").is_dir()
 
 
+@pytest.mark.slow
 async def test_server_process_startup_failure_includes_its_error() -> None:
     servers = ServerProcesses(1, election="coin")
     with pytest.raises(
@@ -62,6 +63,7 @@ async def test_server_process_startup_failure_includes_its_error() -> None:
     assert not servers.running
 
 
+@pytest.mark.slow
 async def test_no_process_outlives_an_exception_in_the_body(quick_program: tuple[str, str]) -> None:
     pids: list[int] = []
 
@@ -76,6 +78,7 @@ async def test_no_process_outlives_an_exception_in_the_body(quick_program: tuple
         os.kill(pids[0], 0)
 
 
+@pytest.mark.slow
 async def test_unready_or_dead_server_process_is_reported(
     quick_program: tuple[str, str],
 ) -> None:
@@ -108,6 +111,7 @@ async def test_server_processes_ignore_the_key_environment_variable(
     servers.client()
 
 
+@pytest.mark.slow
 async def test_early_exit_is_reported_while_waiting_for_another_server() -> None:
     """Two servers share a port. The error must name that, not a timeout of the first server."""
     ports = ReservedPorts()

@@ -74,6 +74,7 @@ def restored(backup: Path, until: Any, **options: Any) -> Any:
     return info
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep([3, 0, 1, 2], default=1))
 def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: Path) -> None:
     random = Random(seed)
@@ -228,6 +229,7 @@ def test_point_outside_the_history_is_rejected(backup: Path, until: Any, message
     assert [path.name for path in backup.parent.iterdir() if path.is_dir()] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [0, 1, 300])
 def test_any_point_after_the_archive_horizon_can_be_restored(steps: int, tmp_path: Path) -> None:
     server, before = Server(tmp_path / "backup", 3), {}

@@ -47,7 +47,7 @@ def logged_events(data_dir: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.sweep
+@pytest.mark.slow
 async def test_no_command_of_a_client_is_logged_after_its_revocation(
     tmp_path: Path, quick_program: tuple[str, str]
 ) -> None:

@@ -17,6 +17,7 @@ def anyio_backend(virtual_time: object) -> object:
     return virtual_time
 
 
+@pytest.mark.slow
 async def test_rolled_back_follower_rejoins_as_a_new_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

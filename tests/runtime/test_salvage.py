@@ -98,7 +98,7 @@ def outcome_of(shop, right, data, folder):
     return "recount" if found.recount else "history lost" if found.lost else "whole"
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_random_damage(shop, path, tmp_path):
     random, right, outcomes = Random(1), contents(path), Counter()
     for faults in [1, 4, 12] * 8:
@@ -120,6 +120,7 @@ def test_replay_rebuilds_all_state_and_indexes(shop, path, new):
     assert shop.outcome(new.read_bytes()) == "harmless"
 
 
+@pytest.mark.slow
 def test_one_bit_of_the_state_row_is_corrected(shop, path, new):
     path.write_bytes(shop.data.replace(b"\xa6levels\x93", b"\xa6mevels\x93"))
     assert verify(path).problems
@@ -170,7 +171,7 @@ def test_calls_that_need_lost_history_are_refused(shop, path, new, tmp_path):
     )
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_salvaged_store_can_be_archived_and_salvaged_again(path, new, tmp_path):
     tamper(path, LOSE_BLOCK)
     salvage(path, new)
@@ -278,6 +279,7 @@ async def test_complete_journal_rebuilds_everything(tmp_path, new):
     assert restore(new, tmp_path / "restored").digest == digest
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_server_keeps_its_journal_and_passes_the_store_on(path, new, tmp_path):
     name = restore(path, tmp_path / "node-0", cluster_name="shop").path.name

@@ -103,6 +103,7 @@ def paused(code: str, folder: Path, ended_by: int = signal.SIGKILL) -> Iterator[
     assert process.returncode == -ended_by
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_killed_command_leaves_nothing_behind(command: str, folder: Path) -> None:
     with paused(COMMANDS[command], folder):
@@ -120,6 +121,7 @@ def test_directory_is_removed_after_a_signal(ended_by: int, tmp_path: Path) -> N
     assert os.listdir(folder) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["backup", "verify"])
 def test_next_run_removes_the_copy_of_a_dead_run_but_not_of_a_live_one(
     command: str, folder: Path, monkeypatch: pytest.MonkeyPatch

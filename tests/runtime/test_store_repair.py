@@ -40,6 +40,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "shared"), [*[(each, False) for each in DAMAGES], ("level", True), ("header", True)]
 )
@@ -199,7 +200,7 @@ async def test_sole_server_keeps_an_unreadable_store_and_advises_salvage(tmp_pat
 
 
 @real_time
-@pytest.mark.sweep
+@pytest.mark.slow
 async def test_no_call_fails_while_a_real_leader_repairs_its_store(tmp_path, quick_program):
     sold = 0
 
@@ -243,6 +244,7 @@ def damage_history(store):
             database.execute("UPDATE ledger_blocks SET body = zeroblob(length(body))")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 @pytest.mark.parametrize("is_lost", [False, True])
 async def test_read_error_on_all_servers_passes_without_a_restart(tmp_path, shared, is_lost):

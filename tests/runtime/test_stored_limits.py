@@ -62,6 +62,7 @@ async def kept_us(cluster, client):
     return value
 
 
+@pytest.mark.slow
 @on_both_logs
 async def test_restart_changes_only_the_limits_that_it_names(shared_log):
     async with shop(shared_log, keys_kept_us=LONG) as (cluster, client):
@@ -74,6 +75,7 @@ async def test_restart_changes_only_the_limits_that_it_names(shared_log):
         assert (await client.limits())["counts_max"] == 7
 
 
+@pytest.mark.slow
 async def test_option_of_the_leader_alone_changes_no_limit():
     async with shop(False, keys_kept_us=LONG) as (cluster, client):
         await restart(cluster, cluster.servers)
@@ -120,6 +122,7 @@ def test_blocking_client_changes_a_limit_as_the_first_command():
             client.put_item("TEAPOT")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_limits_survive_restore_and_recover(anyio_backend, tmp_path, quick_program):
     source, backup = tmp_path / "shop.db", tmp_path / "backup.db"

@@ -112,6 +112,7 @@ def test_salvage_warns_if_the_last_commit_is_unreadable(crashed, break_sector, t
     assert units_in(tmp_path / "new") == 19
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("frame", range(1, 10))
 def test_salvage_survives_the_loss_of_any_recent_frame(frame, crashed, break_sector, tmp_path):
     """No later commit writes these pages again, so the merged store has an outdated page."""

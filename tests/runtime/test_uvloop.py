@@ -26,6 +26,7 @@ async def test_alarm_with_zero_delay_can_be_rescheduled():
     assert not patience.cancelled_caught
 
 
+@pytest.mark.slow
 async def test_uvloop_cluster_survives_loss_of_leader(quick_program):
     async with (
         ServerProcesses(backend="uvloop", program=quick_program) as servers,

@@ -169,7 +169,7 @@ def test_verify_requires_a_store(tmp_path: Path) -> None:
         verify(tmp_path)
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_verify_needs_no_more_memory_for_a_longer_history(tmp_path: Path) -> None:
     def peak_after_carts(count: int) -> int:
         path = tmp_path / f"{count}.sqlite3"

@@ -267,6 +267,7 @@ def test_chosen_udp_is_never_overridden() -> None:
 # --- load balancers -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @either_transport
 @pytest.mark.parametrize("seed", range(3))
 def test_client_finds_each_leader_behind_a_balancer(transport: str | None, seed: int) -> None:
@@ -285,6 +286,7 @@ def test_client_finds_each_leader_behind_a_balancer(transport: str | None, seed:
     assert down == [crashed.name]
 
 
+@pytest.mark.slow
 @either_transport
 def test_client_bypasses_a_connection_that_hangs(transport: str | None) -> None:
     shop = Shop()
@@ -294,6 +296,7 @@ def test_client_bypasses_a_connection_that_hangs(transport: str | None) -> None:
     assert shop.sell(3) < SECOND
 
 
+@pytest.mark.slow
 @either_transport
 def test_client_follows_a_balancer_that_drops_its_connections(transport: str | None) -> None:
     shop = Shop()

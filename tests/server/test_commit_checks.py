@@ -74,6 +74,7 @@ def test_commit_check_works_through_a_follower(
     assert type(check(cluster).error) is (InvalidRequest if leader_is_old else type(None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leads", [False, True])
 def test_monitor_detects_stall_in_idle_cluster(
     leads: bool, monkeypatch: pytest.MonkeyPatch

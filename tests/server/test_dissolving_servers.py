@@ -102,6 +102,7 @@ def test_unused_cluster_dissolves_when_it_meets_another(
     assert all(server.logged(ALARM) for server in servers.values())
 
 
+@pytest.mark.slow
 def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -> None:
     one, other = (
         lone(network, 1, 77, has_client_data=True),
@@ -156,6 +157,7 @@ def await_probe(server: Server, other: Outsider) -> int:
     raise AssertionError("the server sent no probe")
 
 
+@pytest.mark.slow
 def test_beacons_alone_do_not_dissolve_a_cluster(network: VirtualNetwork) -> None:
     server = alone(network)
     past = Outsider(77)
@@ -361,6 +363,7 @@ def test_dissolution_report_is_consumed_once(network: VirtualNetwork) -> None:
     assert verdict(straggler) is None
 
 
+@pytest.mark.slow
 def test_store_with_client_data_is_never_archived(network: VirtualNetwork) -> None:
     entries = log_of(88, 1, has_client_data=True, voters=3)
     machine = StateMachine()

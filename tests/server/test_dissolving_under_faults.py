@@ -154,6 +154,7 @@ class FaultyNetwork(VirtualNetwork):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(3, 11), default=1))
 def test_same_named_clusters_converge_after_faults(seed: int) -> None:
     network = FaultyNetwork(seed)

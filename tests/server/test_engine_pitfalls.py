@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from virtual_cluster import log_of, new_network, start
 
 MINUTE_US = 60_000_000
 
 
+@pytest.mark.slow
 def test_same_named_clusters_log_an_error_and_do_not_merge() -> None:
     """Each cluster logs an error that names the other, once a minute.
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
 from distinv.core.clocks import SETTLED_US
 
 
+@pytest.mark.slow
 def test_reservation_still_expires_after_the_clocks_are_set_back() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()

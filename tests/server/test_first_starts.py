@@ -25,11 +25,13 @@ def set_limits(servers: list[NewServer], **limits: int) -> None:
         server.config = evolve(server.config, limits=evolve(server.config.limits, **limits))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_seed", sweep(range(10, 110, 2), default=1))
 def test_servers_that_reach_each_other_form_one_cluster(first_seed: int) -> None:
     assert main(["2", str(first_seed)]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expect", [2, 3, 4, 6])
 def test_two_groups_that_share_one_server_never_form_two_clusters(expect: int) -> None:
     network, servers = numbered(*[expect] * (2 * expect - 1))
@@ -40,6 +42,7 @@ def test_two_groups_that_share_one_server_never_form_two_clusters(expect: int) -
     network.finish(servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expects", [(3, 3, 3, 1), (3, 3, 3, 0), (5, 2, 2, 1), (2, 2, 3, 3, 3)])
 def test_servers_with_different_expect_values_form_one_cluster(expects: tuple[int, ...]) -> None:
     network, servers = numbered(*expects)
@@ -47,6 +50,7 @@ def test_servers_with_different_expect_values_form_one_cluster(expects: tuple[in
     network.finish(servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("expect", "seeds"), [(0, 1), (1, 1), (2, 1), (3, 1), (3, 3), (5, 3)])
 def test_servers_that_know_only_a_common_seed_form_one_cluster(expect: int, seeds: int) -> None:
     network, servers = numbered(*[expect] * 5)
@@ -56,6 +60,7 @@ def test_servers_that_know_only_a_common_seed_form_one_cluster(expect: int, seed
     network.finish(servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_leader", [True, False])
 @pytest.mark.parametrize("discovery", ["broadcast", "only the last knows the cluster"])
 @pytest.mark.parametrize("expect", sweep([3, 0, 1, 2, 4], default=1))
@@ -83,7 +88,7 @@ def test_servers_added_together_join_the_existing_cluster(
 
 @pytest.mark.parametrize("down_ms", [10, 4_000])
 @pytest.mark.parametrize("victims", [[0], [1], [3], [0, 1, 2, 3]])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_bootstrap_survives_a_restart_at_every_step(victims: list[int], down_ms: int) -> None:
     """The victims are the proposer, another voter, a founder without a vote, or all servers."""
     for elapsed_us in range(0, 600, 50):  # A datagram takes 50 µs, and a sync 100 µs.
@@ -152,6 +157,7 @@ def test_servers_with_different_voters_max_form_one_cluster(limited: list[int]) 
     network.finish(servers)
 
 
+@pytest.mark.slow
 def test_founder_that_missed_a_withdrawal_joins_although_the_proposer_is_gone() -> None:
     network, servers = numbered(*[3] * 5)
     proposer, cut_off, silent = servers[0], servers[3], servers[4]

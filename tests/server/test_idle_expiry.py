@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from virtual_cluster import MS, VirtualCluster, status
 
 from distinv.api import calls, query_builders
@@ -69,6 +70,7 @@ def test_isolated_leader_appends_only_one_entry_for_an_expiry() -> None:
     assert state_on(leader, number) == "held"
 
 
+@pytest.mark.slow
 def test_log_time_advances_when_all_clocks_disagree() -> None:
     """Reservations still expire, slightly late, and the leader does not busy-loop meanwhile."""
     cluster = VirtualCluster(3)

@@ -10,6 +10,7 @@ from distinv.api import calls, query_builders
 from distinv.errors import Unavailable
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(5), default=1))
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_client_leaves_server_without_quorum_within_a_heartbeat(who: str, seed: int) -> None:

@@ -58,6 +58,7 @@ def agreed(cluster: VirtualCluster) -> int:
     return cluster.leader.machine.cluster_settings.protocol
 
 
+@pytest.mark.slow
 def test_new_operation_is_accepted_after_the_first_leader_died() -> None:
     cluster = settled()
     cluster.leader.crash()
@@ -133,6 +134,7 @@ def test_downgraded_voter_blocks_new_operation(down: bool) -> None:
     assert agreed(cluster) < NEWEST
 
 
+@pytest.mark.slow
 def test_outdated_learner_still_blocks_new_operations_after_a_failover() -> None:
     cluster = settled(4)
     learner = cluster.servers[3]
@@ -161,6 +163,7 @@ def test_single_server_accepts_the_new_operation_at_once() -> None:
     assert new_operation(cluster) is None
 
 
+@pytest.mark.slow
 def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
     cluster = settled()
     old = follower(cluster)
@@ -264,6 +267,7 @@ def hand_over(cluster: VirtualCluster) -> None:
     cluster.run(1_000 * MS)
 
 
+@pytest.mark.slow
 def test_old_operation_does_not_enable_a_protocol_that_an_expected_learner_may_lack() -> None:
     cluster = upgraded(4)
     learner = cluster.servers[3]
@@ -274,6 +278,7 @@ def test_old_operation_does_not_enable_a_protocol_that_an_expected_learner_may_l
     assert agreed(cluster) == NEWEST - 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("new_leader", [False, True])
 @pytest.mark.parametrize("last_reported", sweep([NEWEST - 1, NEWEST], default=1))
 def test_learner_that_is_gone_does_not_keep_the_old_protocol(
@@ -290,6 +295,7 @@ def test_learner_that_is_gone_does_not_keep_the_old_protocol(
     assert agreed(cluster) == NEWEST
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leader_first", [False, True])
 def test_busy_cluster_enables_the_new_protocol_after_a_rolling_upgrade(leader_first: bool) -> None:
     cluster = VirtualCluster(4, late=4)
@@ -306,6 +312,7 @@ def test_busy_cluster_enables_the_new_protocol_after_a_rolling_upgrade(leader_fi
     assert agreed(cluster) == NEWEST
 
 
+@pytest.mark.slow
 def test_revocation_is_logged_only_after_its_protocol_is_enabled() -> None:
     """A learner closes the version gate in the same turn in which the request arrives."""
     cluster = settled()
@@ -332,6 +339,7 @@ def upgrade_advice(replies: list[StatusReply]) -> str:
     return "\n".join(each.text for each in diagnose("shop", replies) if "protocol" in each.text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "down", "advice"),
     [
@@ -365,6 +373,7 @@ def test_doctor_names_the_server_that_holds_back_the_protocol(
     assert not upgrade_advice(statuses(cluster))
 
 
+@pytest.mark.slow
 def test_doctor_names_a_leader_that_is_too_old_to_report_its_protocol() -> None:
     cluster = upgraded()
     replies = [

@@ -51,6 +51,7 @@ def test_outvoted_server_is_found_while_the_log_is_never_idle():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
     shop = Shop(5, voters=5, keep=2)
     victim, _, *behind = shop.followers
@@ -276,6 +277,7 @@ def fail_checks(server, count):
     server.snapshots.verify = verify_or_fail
 
 
+@pytest.mark.slow
 def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
     shop = Shop(4, late=1, keep=2)
     *senders, new = shop.servers

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from virtual_cluster import VirtualCluster, level_of, shown, status
 
 from distinv.api import calls, query_builders
@@ -46,6 +47,7 @@ def test_replica_without_leader_serves_local_reads() -> None:
     assert isinstance(read.error, Unavailable)
 
 
+@pytest.mark.slow
 def test_client_survives_replacement_of_all_servers() -> None:
     """The servers are replaced one by one. Calls keep working and the server list stays current."""
     cluster = VirtualCluster(6, late=3)

@@ -45,6 +45,7 @@ def shop_with_a_slow_joiner(check_s):
     return shop, new
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leader_crashes", [False, True])
 def test_joiner_needs_one_snapshot_however_long_its_check_takes(leader_crashes):
     shop, new = shop_with_a_slow_joiner(check_s=50)
@@ -58,6 +59,7 @@ def test_joiner_needs_one_snapshot_however_long_its_check_takes(leader_crashes):
     assert base_of(shop.leader) > 55, "the log is released once the joiner has caught up"
 
 
+@pytest.mark.slow
 def test_log_is_released_when_the_joiner_stops():
     shop, new = shop_with_a_slow_joiner(check_s=1_000)
     base = base_of(shop.leader)
@@ -68,6 +70,7 @@ def test_log_is_released_when_the_joiner_stops():
     assert base_of(shop.leader) > base + 30
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bound", ["limit", "disk"])
 def test_held_log_is_bounded(bound):
     shop, _ = shop_with_a_slow_joiner(check_s=1_000)
@@ -82,6 +85,7 @@ def test_held_log_is_bounded(bound):
     assert shop.leader.logged("that a lagging server still needs")
 
 
+@pytest.mark.slow
 def test_damaged_server_holds_its_own_log_until_a_slow_snapshot_is_ready():
     """Compacting would outdate the request, and the server would start over with another peer."""
     shop = Shop(keep=2)

@@ -33,6 +33,7 @@ def test_every_server_lists_the_learner() -> None:
     assert same_everywhere(cluster)
 
 
+@pytest.mark.slow
 def test_server_list_changes_reach_every_server_immediately() -> None:
     """Covers joins, promotions, a crash, a restart and a demotion."""
     cluster = VirtualCluster(5, late=2)

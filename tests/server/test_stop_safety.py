@@ -110,6 +110,7 @@ def votes(server: Server) -> bool:
     return server.engine.node.is_voter(server.id)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("servers", "voters"), [(3, 3), (4, 3), (5, 5)])
 def test_all_servers_can_be_replaced_in_turn_by_readiness_alone(servers: int, voters: int) -> None:
     shop = Shop(servers)
@@ -130,6 +131,7 @@ def test_voters_stay_ready_while_a_follower_is_replaced() -> None:
     assert votes(new)
 
 
+@pytest.mark.slow
 def test_replacement_with_another_name_is_ready_once_the_old_voter_is_removed() -> None:
     shop = Shop(3)
     shop.open(3)
@@ -152,6 +154,7 @@ def test_new_voter_waits_until_the_others_know_that_its_vote_is_committed() -> N
     shop.wait_all_ready()
 
 
+@pytest.mark.slow
 def test_new_voter_becomes_ready_under_a_leader_that_does_not_report_progress(monkeypatch) -> None:
     """A leader of release 0.4 sends no new list to an idle cluster after a promotion."""
     monkeypatch.setattr(Reconfiguration, "_report_stored_entries", lambda self: None)
@@ -171,6 +174,7 @@ def test_new_voter_is_ready_within_a_few_heartbeats_of_its_promotion() -> None:
     assert shop.unready() == []
 
 
+@pytest.mark.slow
 def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
     shop = Shop(4)
     shop.open(3)
@@ -181,6 +185,7 @@ def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
     assert shop.unready() == [learner]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("servers", "voters", "is_ready"), [(4, 3, False), (6, 5, True)])
 def test_learner_is_ready_while_the_voters_have_a_spare(
     servers: int, voters: int, is_ready: bool
@@ -197,6 +202,7 @@ def test_learner_is_ready_while_the_voters_have_a_spare(
     shop.wait_all_ready(ready=[shop.leader, *others])
 
 
+@pytest.mark.slow
 def test_removed_server_is_ready_once_a_learner_has_its_vote() -> None:
     shop = Shop(4)
     shop.open(3)
@@ -234,6 +240,7 @@ def test_first_server_of_a_restored_cluster_can_be_replaced_under_its_own_name()
     assert votes(new)
 
 
+@pytest.mark.slow
 def test_leader_is_not_ready_while_two_of_five_voters_are_down() -> None:
     shop = Shop(5)
     shop.open(5)
@@ -271,6 +278,7 @@ def test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small() ->
     assert away.engine.node.log.base.index > end
 
 
+@pytest.mark.slow
 def test_readiness_does_not_flap_under_load() -> None:
     shop = Shop(4)
     shop.open(3)

@@ -437,6 +437,7 @@ def test_entry_that_the_old_multicast_loses_is_resent_at_once(first: str) -> Non
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(3), default=1))
 def test_switches_under_load_loss_and_crashes_fail_no_call(seed: int) -> None:
     cluster, random = new_cluster(4, seed=seed), Random(seed)

@@ -24,7 +24,7 @@ from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 from distinv.transport.memory import MemoryNetwork
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.slow, pytest.mark.anyio]
 
 
 @pytest.fixture

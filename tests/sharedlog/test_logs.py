@@ -26,12 +26,14 @@ def in_memory(kind):
 TestMemory = SharedLogSuite.of(in_memory(MemoryLog))
 
 
+@pytest.mark.slow
 class TestPostgresql(SharedLogSuite.of(open_postgresql)):
     @pytest.fixture
     def log_url(self, postgresql):
         return postgresql.url
 
 
+@pytest.mark.slow
 class TestNats(SharedLogSuite.of(open_nats)):
     @pytest.fixture
     def log_url(self, nats):

@@ -29,6 +29,7 @@ from distinv.testing.log_services import is_installed, log_service
 from distinv.testing.log_services.nats import NatsService
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.anyio,
     pytest.mark.skipif(not is_installed("nats"), reason="nats-server is not installed"),
 ]

@@ -21,7 +21,7 @@ from distinv.sharedlog.postgresql import PostgresqlLog, open_postgresql
 from distinv.testing.conformance.shared_log import read_records
 from distinv.testing.log_services import is_installed, log_service
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.slow, pytest.mark.anyio]
 
 RELOAD = "SELECT pg_reload_conf()"
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -285,7 +285,6 @@ async def test_reading_blobs_fails_if_the_primary_has_lost_its_standbys(empty, c
 
 
 @pytest.mark.skipif(not is_installed("postgresql"), reason="postgresql is not installed")
-@pytest.mark.sweep
 async def test_only_replicated_records_are_delivered(monkeypatch):
     async def append_fails():
         with pytest.raises(LogUnavailable, match="was cancelled"):

@@ -18,7 +18,7 @@ from distinv.sharedlog.postgresql import open_postgresql
 from distinv.sharedlog.postgresql_connection import Connector
 from distinv.testing.conformance.shared_log import read_records
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.slow, pytest.mark.anyio]
 
 CLOSED = (anyio.EndOfStream, anyio.IncompleteRead, anyio.BrokenResourceError)
 

@@ -11,7 +11,7 @@ from distinv.cli.main import main
 from distinv.testing import ServerProcesses
 from distinv.testing.log_services import is_installed, log_service
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.slow, pytest.mark.anyio]
 
 
 @pytest.fixture
@@ -38,7 +38,6 @@ def distinv(capsys):
 
 
 @pytest.mark.parametrize("kind", ["postgresql", "nats"], indirect=True)
-@pytest.mark.sweep
 async def test_demo_survives_killed_server_and_log_service_failover(kind):
     async with log_service(kind) as service:
         command = [sys.executable, "-um", "distinv", "demo", "--orders=1000", "--log", service.url]
@@ -53,7 +52,6 @@ async def test_demo_survives_killed_server_and_log_service_failover(kind):
     assert demo.returncode == 0
 
 
-@pytest.mark.sweep
 async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
@@ -81,7 +79,6 @@ async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, dist
 
 
 @pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
-@pytest.mark.sweep
 async def test_short_torture_campaign_passes_on_nats():
     command = (
         *(sys.executable, "-m", "distinv"),

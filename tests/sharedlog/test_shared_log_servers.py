@@ -144,6 +144,7 @@ async def test_one_relay_of_three_keeps_the_cluster_available():
         assert await client.available("MUG") == 98
 
 
+@pytest.mark.slow
 async def test_clients_given_one_address_spread_over_all_relays():
     async with shop() as (_, cluster, _), AsyncExitStack() as stack:
         clients = [
@@ -261,6 +262,7 @@ async def test_server_catches_up_from_snapshot_after_log_is_trimmed():
         assert away.cluster.status().seq == 32
 
 
+@pytest.mark.slow
 async def test_second_snapshot_is_not_installed_until_the_first_is_durable():
     """Otherwise a crash between the two would leave a store that appears to have no journal."""
     async with shop(2, config=short_log()) as (service, cluster, _):
@@ -561,6 +563,7 @@ async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypa
         await eventually(lambda: all(each.seq == seq for each in machines))
 
 
+@pytest.mark.slow
 async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch):
     install, heads = driver.Driver.install, []
 

@@ -215,7 +215,7 @@ def test_undamaged_journal_is_intact(three_segments: dict[str, bytes]) -> None:
     assert verdict(three_segments) == "intact up to 6"
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_any_flipped_bit_is_detected(three_segments: dict[str, bytes]) -> None:
     """This includes unused sectors, the last write, and the remains of a torn write."""
     for name, data in three_segments.items():

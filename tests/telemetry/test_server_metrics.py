@@ -67,6 +67,7 @@ async def trade(client):
         await client.ship({"MUG": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_observers_see_each_command_and_election_once():
     recorder = Recorder()
@@ -97,6 +98,7 @@ async def test_observers_see_each_command_and_election_once():
     assert recorder.events[second.name][-1] == Stopped(None)
 
 
+@pytest.mark.slow
 async def test_idle_server_ticks_and_reports_a_lost_quorum(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.05)
     recorder = Recorder()
@@ -138,6 +140,7 @@ async def test_monitored_server_tests_commits_while_idle(monkeypatch):
         assert recorder.of(server, Progress)[-1].seq == 0
 
 
+@pytest.mark.slow
 def test_metrics_report_a_damaged_store_and_its_repairs():
     metrics = ServerMetrics()
     tick = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, Counter())
@@ -147,6 +150,7 @@ def test_metrics_report_a_damaged_store_and_its_repairs():
     assert {"distinv_store_damaged 1.0", "distinv_store_repairs 2.0"} <= set(lines)
 
 
+@pytest.mark.slow
 def test_healthz_and_readyz_report_the_server_state(monkeypatch):
     metrics = ServerMetrics()
     well = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
@@ -174,6 +178,7 @@ def test_healthz_and_readyz_report_the_server_state(monkeypatch):
             pass
 
 
+@pytest.mark.slow
 def test_metrics_connection_over_the_limit_is_closed(monkeypatch):
     monkeypatch.setattr(module._Handler, "timeout", None)
     with ServerMetrics().serving("127.0.0.1", 0) as address, ExitStack() as stack:
@@ -182,6 +187,7 @@ def test_metrics_connection_over_the_limit_is_closed(monkeypatch):
         assert last.recv(1) == b""
 
 
+@pytest.mark.slow
 async def test_metrics_of_a_real_server_pass_promtool(anyio_backend, quick_program):
     arguments = ("--metrics", "127.0.0.1:0")
     async with ServerProcesses(
@@ -200,6 +206,7 @@ async def test_metrics_of_a_real_server_pass_promtool(anyio_backend, quick_progr
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_client_counts_its_retries():
     async with MemoryCluster() as shop, shop.client() as client:

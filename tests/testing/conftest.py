@@ -6,9 +6,9 @@ import pytest
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Mark the conformance suites' simulations as sweeps, except for one run of each suite."""
+    """Mark the conformance suites' simulations as slow, except for one run of each suite."""
     simulates = item.originalname == "test_clusters_under_faults_are_safe_and_live"
     if simulates and (
         item.callspec.params["seed"] or item.parent.name not in ("TestRing", "TestGroup")
     ):
-        item.add_marker(pytest.mark.sweep)
+        item.add_marker(pytest.mark.slow)

@@ -227,6 +227,7 @@ BROKEN_PLUGINS: list[tuple[str, DiscoveryFactory]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(("name", "factory"), BROKEN_PLUGINS)

@@ -309,6 +309,7 @@ BROKEN_PLUGINS: list[tuple[str, ElectionFactory, dict[str, object]]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "factory", "arguments"), BROKEN_PLUGINS)
 def test_suite_fails_for_broken_election(
     name: str, factory: ElectionFactory, arguments: dict[str, object]
@@ -335,6 +336,7 @@ def test_agreement_check_is_the_only_one_skipped_if_agrees_is_false() -> None:
         ElectionSuite.of(Silent, agrees=False)().test_without_faults_all_nominate_the_same(5)
 
 
+@pytest.mark.slow
 def test_suite_reports_a_safety_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     """No election can violate safety, so the test injects a bug into the core instead."""
     suite = ElectionSuite.of(Bully)()
@@ -387,8 +389,9 @@ def test_election_in_the_manual_passes_the_suite(name: str) -> None:
         getattr(suite, name)(**arguments)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "selected", ["not under_faults", pytest.param("under_faults", marks=pytest.mark.sweep)]
+    "selected", ["not under_faults", pytest.param("under_faults", marks=pytest.mark.slow)]
 )
 def test_example_runs_the_suite_with_a_three_line_test_file(selected: str) -> None:
     lines = (EXAMPLE / "test_lowest_load_election.py").read_text("utf-8").splitlines()

@@ -170,6 +170,7 @@ class ShortQueue(Wrapper):
         self.inner.send(list(datagrams)[:1_000])
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_burst_may_overflow_a_queue() -> None:
     suite = TransportSuite.of(factory_for(ShortQueue))()
@@ -399,6 +400,7 @@ REJECTIONS = (
 """Exceptions that count as a failed test, whether the suite or the broken plugin raises them."""
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(("name", "factory", "arguments"), BROKEN_PLUGINS)

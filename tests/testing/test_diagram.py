@@ -48,17 +48,20 @@ def crash() -> Recording:
     return record(plan_with(Crash(700 * MS, "leader", 300 * MS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep([5, 9], default=1))
 def test_recording_does_not_change_a_run(seed: int) -> None:
     assert simulate(seed, recording=Recording()) == simulate(seed)
 
 
+@pytest.mark.slow
 def test_recording_does_not_change_a_schedule() -> None:
     schedule = SCHEDULES["promise-and-restart"]
     recorded = simulate(7, schedule=schedule, recording=Recording())
     assert recorded == simulate(7, schedule=schedule)
 
 
+@pytest.mark.slow
 def test_diagram_describes_a_leader_failover(crash: Recording) -> None:
     (description,) = text_of(picture_of(crash), "desc")
     lost = re.search(r"(server-\d) crashes\.", description)
@@ -77,6 +80,7 @@ def test_diagram_shows_messages_to_a_crashed_server_as_lost(crash: Recording) ->
     assert any(re.search(r"last heartbeat; sent .*, arrives .* ms later$", tip) for tip in tips)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("election", "words"),
     [("bully", {"ELECTION", "ANSWER", "COORDINATOR"}), ("ring", {"ELECTION", "ELECTED"})],
@@ -89,6 +93,7 @@ def test_diagram_uses_the_standard_names_of_election_messages(
     assert words <= {*re.findall(r"[A-Z]{6,}", tips)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("multicast", ["fanout", "group"])
 def test_diagram_decodes_encrypted_messages_for_each_multicast(multicast: str) -> None:
     recording = record(calm_plan(sealed=True, multicast=multicast, duration_us=700 * MS))
@@ -97,6 +102,7 @@ def test_diagram_decodes_encrypted_messages_for_each_multicast(multicast: str) -
     assert re.search(r"ack \d+;", tips)
 
 
+@pytest.mark.slow
 def test_diagram_marks_partitioned_and_paused_servers() -> None:
     cut = Cut(700 * MS, ("server-0", "server-1"), one_way=False, for_us=200 * MS)
     recording = record(plan_with(cut, Pause(1_100 * MS, "server-4", 100 * MS), servers=5))
@@ -177,6 +183,7 @@ def test_diagram_rejects_an_overfull_or_empty_window(
 # --- command line ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_diagram_option_writes_the_file_and_reports_the_window(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -39,7 +39,7 @@ class Brittle(GroupMulticast):
         return self._perhaps("on_acknowledged", super().on_acknowledged(*arguments))
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_cluster_stays_safe_and_live_when_the_multicast_raises() -> None:
     failures: list[str] = []
     for seed in range(LATER_SEEDS, LATER_SEEDS + 30):

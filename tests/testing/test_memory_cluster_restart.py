@@ -14,6 +14,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("shared_log", [False, True])
 async def test_servers_restart_after_their_journals_were_compacted(shared_log):

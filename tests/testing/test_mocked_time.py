@@ -23,6 +23,7 @@ async def use(cluster):
         return (await inventory.put_item("MUG")).sku
 
 
+@pytest.mark.slow
 @mocks
 def test_blocking_cluster_starts_at_the_mocked_date(mock):
     with mock(THEN), MemoryCluster().blocking_client() as inventory:
@@ -57,6 +58,7 @@ def test_cluster_raises_in_a_frozen_loop(kind, backend):
         anyio.run(lambda: use(kind(1)), backend=backend)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_open_client_raises_once_its_loop_is_frozen(backend):
     async def main():

@@ -35,6 +35,7 @@ def test_reserved_port_is_not_handed_out_twice() -> None:
     one.release()
 
 
+@pytest.mark.slow
 def test_reserved_port_is_not_handed_to_another_process() -> None:
     few = few_ports(40)
     code = (

@@ -35,7 +35,7 @@ async def test_an_abandoned_cart(distinv_cluster):
 @pytest.mark.parametrize(
     ("mode", "mark"), [("strict", "@pytest.mark.asyncio"), ("auto", "")], ids=["strict", "auto"]
 )
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_cluster_fixture_works_in_both_pytest_asyncio_modes(
     tmp_path: Path, mode: str, mark: str
 ) -> None:

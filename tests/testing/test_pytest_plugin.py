@@ -51,6 +51,7 @@ class TestEveryClock:
     def anyio_backend(self, distinv_backend: Any) -> Any:
         return distinv_backend
 
+    @pytest.mark.slow
     async def test_checkout_survives_a_leader_crash(
         self,
         distinv_cluster: MemoryCluster,
@@ -89,6 +90,7 @@ async def check_out(inventory: InventoryClient, order: str) -> Receipt:
     return await inventory.ship({"MUG": 1}, reference=order, idempotency_key=order)
 
 
+@pytest.mark.slow
 async def test_memory_cluster_keeps_its_data_when_all_servers_crash(
     distinv_cluster: MemoryCluster,
 ) -> None:
@@ -111,6 +113,7 @@ async def test_memory_cluster_keeps_its_data_when_all_servers_crash(
             await inventory.ship({"MUG": 11})
 
 
+@pytest.mark.slow
 async def test_memory_cluster_does_not_report_a_partitioned_server_as_leader(
     distinv_cluster: MemoryCluster,
 ) -> None:
@@ -158,6 +161,7 @@ async def test_memory_cluster_survives_leader_stop_and_rolling_restart(
     assert len(await distinv_cluster.followers()) == 2
 
 
+@pytest.mark.slow
 async def test_memory_cluster_accepts_faults_election_and_key() -> None:
     faults = FaultSettings(loss=0.1, duplicate=0.1, delay=0.2, seed=5)
     async with MemoryCluster(5, election="ring", faults=faults, key=bytes(range(32))) as cluster:
@@ -233,6 +237,7 @@ async def test_loop_time_patches_every_module_that_reads_the_clock() -> None:
         assert set(readers.values()) == {driver.monotonic_us}
 
 
+@pytest.mark.slow
 async def test_jumping_clock_skips_a_ten_minute_timeout() -> None:
     async with MemoryCluster(3) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
@@ -294,7 +299,7 @@ def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str
     )
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_fixture_examples_in_the_manual_pass(tmp_path: Path) -> None:
     """Run the application examples. The examples of the plugin suites are tested elsewhere."""
     blocks = re.findall(r"^```python\n(.*?)^```$", DOCUMENT.read_text("utf-8"), re.M | re.S)
@@ -307,6 +312,7 @@ def test_fixture_examples_in_the_manual_pass(tmp_path: Path) -> None:
     assert "[jumping-clock]" in ran.stdout
 
 
+@pytest.mark.slow
 def test_pytest_lists_the_fixtures_with_descriptions(tmp_path: Path) -> None:
     ran = run_pytest(tmp_path, "--fixtures", "-q", "-p", "no:asyncio", *loading_the_plugin())
     for name in ("distinv_backend", "distinv_cluster", "distinv_network"):
@@ -331,6 +337,7 @@ def test_pytest_entry_point_names_the_plugin() -> None:
     assert section == f'distinv = "{pytest_plugin.__name__}"'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["distinv.testing", "distinv.testing.pytest_plugin"])
 def test_importing_the_testing_package_loads_no_heavy_modules(module: str) -> None:
     program = f"import json, sys, {module}; print(json.dumps(sorted(sys.modules)))"

@@ -18,6 +18,8 @@ from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
 
+pytestmark = pytest.mark.slow
+
 LIGHT = ("clients=2", "callers=1", "think_us=200000")
 """Settings for a light workload, because client calls dominate the time that a run takes."""
 
@@ -41,7 +43,6 @@ def test_schedule_runs_to_completion(name: str) -> None:
     assert outcome.commands > 0
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("name", SCHEDULES)
 def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
     """For more seeds, run `distinv simulate --schedule all --seeds 0:200`."""
@@ -247,7 +248,6 @@ def test_schedule_accepts_a_modified_plan() -> None:
 
 
 @pytest.mark.parametrize("name", ["clock-ten-years-ahead", "removed-while-one-is-down"])
-@pytest.mark.sweep
 def test_schedule_passes_with_one_second_syncs(name: str) -> None:
     """With such disks an election can take over 10 s, which must not count as a failure.
 

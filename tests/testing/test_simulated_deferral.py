@@ -38,6 +38,7 @@ def follower_defers_for_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Applier, "defers", defers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "failure"),
     [

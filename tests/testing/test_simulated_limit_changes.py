@@ -28,7 +28,7 @@ class RaiseLimit(Fault):
         return True
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_log", [False, True])
 @pytest.mark.parametrize("first", range(0, 15, 3))
 def test_limit_changes_keep_the_servers_equal(first, shared_log, monkeypatch) -> None:

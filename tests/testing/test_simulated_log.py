@@ -16,6 +16,8 @@ from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import decode_batch
 
+pytestmark = pytest.mark.slow
+
 TARGETED_PLANS = {
     "terms-ignored": calm_plan(
         Revoke(300 * MS, 0),
@@ -64,7 +66,6 @@ def test_shared_log_faults_affect_the_service_and_the_relays():
     assert_pass_and_cover_rare_events(run(seed, plan) for seed in range(20))
 
 
-@pytest.mark.sweep
 def test_random_shared_log_runs_pass_and_cover_rare_events():
     seeds = range(LATER_SEEDS, LATER_SEEDS + 100)
     assert_pass_and_cover_rare_events(run(seed, draw_plan(seed)) for seed in seeds)

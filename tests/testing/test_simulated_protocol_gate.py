@@ -31,6 +31,7 @@ def first_failure() -> str:
     return next(failure for seed in range(20) if (failure := run(seed).failure))
 
 
+@pytest.mark.slow
 def test_checker_allows_version_mismatch_for_a_future_protocol(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -56,6 +57,7 @@ def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
     assert f"the cluster had already switched to protocol {NEWEST_PROTOCOL}" in first_failure()
 
 
+@pytest.mark.slow
 def test_checker_fails_if_an_applied_command_reported_a_version_mismatch(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -16,6 +16,8 @@ from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.simulation import simulate
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("bug", sweep(RECOVERY_BUGS, default=1))
 def test_simulator_detects_injected_recovery_bug(bug: str) -> None:

@@ -14,6 +14,8 @@ from distinv.testing.simulator.faults import restore
 from distinv.testing.simulator.simulation import Simulation, simulate
 from distinv.wire.batch import session_id
 
+pytestmark = pytest.mark.slow
+
 
 def failures(runs, **settings):
     """Yield the failures of small runs that have no fault but the restore."""
@@ -22,12 +24,12 @@ def failures(runs, **settings):
 
 
 @pytest.mark.parametrize("shared_log", [False, True])
-@pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_simulations_that_end_with_a_restore_pass(shared_log, runs):
     assert set(failures(runs, clients=2, shared_log=shared_log)) == {""}
 
 
-@pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.sweep), True])
+@pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_restore_run_detects_an_acknowledged_command_that_was_lost(shared_log, monkeypatch):
     monkeypatch.setattr(HistoryCheck, "allows", lambda self, server: True)
     for module in (entries, model):

@@ -36,6 +36,7 @@ def test_many_plans_switch_mix_plugins_or_use_connections() -> None:
     assert {plan.connected for plan in plans} == {"none", "clients", "all"}
 
 
+@pytest.mark.slow
 def test_trace_shows_each_switch_and_its_result() -> None:
     trace = trace_of(("ring", "custom"), ("broken", ""), ("", "missing"), mixed=True)
     assert "requests a switch to the election ring and the multicast custom" in trace
@@ -48,6 +49,7 @@ def test_switch_on_a_shared_log_is_rejected() -> None:
     assert "InvalidRequest" in trace_of(("ring", ""), shared_log=True, servers=1)
 
 
+@pytest.mark.slow
 def test_restore_returns_to_the_plugins_of_the_backup() -> None:
     assert "is restored" in trace_of(("custom", "custom"), seed=LATER_SEEDS + 1, servers=1)
 
@@ -57,6 +59,7 @@ def test_plugin_under_test_is_never_replaced() -> None:
     assert (run.plan.switching, run.plan.mixed) == (False, False)
 
 
+@pytest.mark.slow
 def test_shrinker_keeps_only_the_switch_that_fails() -> None:
     faults = Switch(500 * MS, 0, "ring", ""), Switch(520 * MS, 0, "missing", "")
     plan = calm_plan(*faults, Crash(MS, "nobody", MS), servers=1, switching=True, mixed=True)

@@ -3,6 +3,8 @@
 from random import Random
 from typing import get_args
 
+import pytest
+
 from distinv.config import Limits
 from distinv.inventory.protocol import commands
 from distinv.testing.reference.model import ReferenceModel, build
@@ -41,6 +43,7 @@ def cases_of(model: ReferenceModel, operations: list) -> set[str]:
     return {case for case, is_reached in cases.items() if is_reached}
 
 
+@pytest.mark.slow
 def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
     reached: set[str] = set()
     for seed in range(30):

@@ -131,6 +131,7 @@ def record(tmp_path: Path, draw: Callable[[Plan], None]) -> Path:
     return tmp_path / "runs.jsonl"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HOSTILE)
 def test_cluster_stays_safe_and_live_with_a_hostile_election(name: str) -> None:
     plan = calm_plan(Crash(700 * MS, "leader", 200 * MS), loss=0.05, duration_us=1_500 * MS)
@@ -139,6 +140,7 @@ def test_cluster_stays_safe_and_live_with_a_hostile_election(name: str) -> None:
     assert outcome.ballots > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leftover", LEFTOVERS)
 def test_quorum_makes_progress_while_the_other_servers_stay_faulty(leftover: str) -> None:
     plan = calm_plan(servers=5, duration_us=500 * MS, heal_all=False, leftovers=(leftover,) * 7)
@@ -147,6 +149,7 @@ def test_quorum_makes_progress_while_the_other_servers_stay_faulty(leftover: str
     assert any(f"stays {leftover}" in line for line in outcome.lines)
 
 
+@pytest.mark.slow
 def test_simulation_does_not_depend_on_pythonhashseed() -> None:
     code = "from distinv.testing.simulator.simulation import simulate; print(simulate(24).digest)"
     printed = subprocess.run(
@@ -167,6 +170,7 @@ def test_different_seeds_produce_different_runs() -> None:
 # --- injected bugs --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "bug",
     sweep([bug for bug in INJECTED_BUGS if bug not in TESTED_ELSEWHERE], default=3),
@@ -176,7 +180,7 @@ def test_simulator_detects_injected_bug(bug: str) -> None:
     assert simulate(found.seed, plan=found.plan).failure == "", "the run must pass without the bug"
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
 )
@@ -185,7 +189,7 @@ def test_random_plans_detect_injected_bug(bug: str) -> None:
         assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_shrinker_removes_irrelevant_faults() -> None:
     whole = evolve(SPLIT, faults=(*SPLIT.faults, Crash(60_000 * MS, "leader", MS)), cancel=0.02)
     seed = first_found(CANARY).seed
@@ -258,7 +262,7 @@ def test_generated_plan_settings_are_within_their_bounds() -> None:
 
 
 @pytest.mark.parametrize("name", BOUNDS)
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
     plan = calm_plan(events=2_000)
     for value in set(BOUNDS[name]) - {getattr(plan, name)}:  # Other tests run the calm plan.
@@ -286,7 +290,7 @@ def test_invalid_seed_is_rejected(arguments: list[str], capsys: pytest.CaptureFi
 # --- fault injection ------------------------------------------------------------------------------
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_random_plans_pass_and_inject_every_kind_of_fault() -> None:
     """Repeatedly run the plan that has the most fault kinds not yet injected."""
     plans = {seed: draw_plan(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 300)}
@@ -310,7 +314,7 @@ def kinds_of(faults: Iterable[Fault]) -> set[str]:
     return {type(fault).__name__ for fault in faults}
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
     outcomes = [simulate(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 20)]
     assert {each.failure for each in outcomes} == {""}
@@ -325,7 +329,7 @@ def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     assert kinds == set(KINDS) - newer
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_cluster_makes_progress_with_one_second_syncs() -> None:
     for seed in (LATER_SEEDS, LATER_SEEDS + 1):
         outcome = simulate(seed, plan=draw_plan(seed).with_slow_disks(1_000 * MS))
@@ -333,6 +337,7 @@ def test_cluster_makes_progress_with_one_second_syncs() -> None:
         assert outcome.commands > 0
 
 
+@pytest.mark.slow
 def test_outcome_explains_why_faults_were_not_injected() -> None:
     faults = (Cut(0, ("client-0",), False, MS), Crash(MS, "nobody", MS), Crash(50_000 * MS, "x", 1))
     outcome = simulate(7, plan=calm_plan(*faults))
@@ -342,6 +347,7 @@ def test_outcome_explains_why_faults_were_not_injected() -> None:
     assert third.endswith("(not injected: the fault phase had already ended)")
 
 
+@pytest.mark.slow
 def test_campaign_counts_injected_faults(
     draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -357,7 +363,7 @@ def test_campaign_counts_injected_faults(
     assert report["range"] == "8:11"
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_late_servers_join_instead_of_bootstrapping() -> None:
     """Otherwise two groups of uninitialized servers could each bootstrap a cluster."""
     born = 0
@@ -383,6 +389,7 @@ def test_late_servers_join_instead_of_bootstrapping() -> None:
 # --- many seeds -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_failing_seed_prints_the_replay_command(
     draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -443,6 +450,7 @@ def test_torn_last_line_of_a_record_file_is_dropped(
     assert record.read_bytes() == whole
 
 
+@pytest.mark.slow
 def test_seeds_are_rerun_if_their_results_were_only_partly_saved(
     record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -455,6 +463,7 @@ def test_seeds_are_rerun_if_their_results_were_only_partly_saved(
         assert len(record.read_bytes().splitlines()) == 3
 
 
+@pytest.mark.slow
 def test_corrupt_record_file_is_rejected_and_left_unchanged(record: Path) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
     title, first, last = record.read_bytes().splitlines(keepends=True)
@@ -468,6 +477,7 @@ def test_corrupt_record_file_is_rejected_and_left_unchanged(record: Path) -> Non
 # --- one seed -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str]) -> None:
     assert trace.run_seed(5, trace=True) == 0
     first, *lines = capsys.readouterr().out.splitlines()
@@ -478,6 +488,7 @@ def test_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str])
     assert any("serving clients in term" in line for line in lines)
 
 
+@pytest.mark.slow
 def test_replay_command_includes_plan_changes(capsys: pytest.CaptureFixture[str]) -> None:
     assert trace.run_seed(5, settings=["clients=1"], faults=[0], json=True) == 0
     report = json.loads(capsys.readouterr().out)
@@ -490,6 +501,7 @@ def test_passing_seed_cannot_be_shrunk(draw: Callable[[Plan], None]) -> None:
         trace.run_seed(5, shrink=True)
 
 
+@pytest.mark.slow
 def test_interrupted_shrink_prints_the_smallest_run_so_far(
     draw: Callable[[Plan], None],
     monkeypatch: pytest.MonkeyPatch,

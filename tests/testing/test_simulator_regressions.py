@@ -98,6 +98,7 @@ def with_unrecorded_snapshot(**settings: Any) -> tuple[SimCluster, SimServer, Mo
     return run, server, begin
 
 
+@pytest.mark.slow
 def test_follower_delays_second_snapshot_until_the_first_is_journaled() -> None:
     run, server, _ = with_unrecorded_snapshot()
     maintenance, leader = server.engine.maintenance, run.servers[0].node_id
@@ -108,6 +109,7 @@ def test_follower_delays_second_snapshot_until_the_first_is_journaled() -> None:
     assert maintenance.fetch.source == leader
 
 
+@pytest.mark.slow
 def test_relay_delays_second_snapshot_until_the_first_is_journaled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -120,6 +122,7 @@ def test_relay_delays_second_snapshot_until_the_first_is_journaled(
     wait(run, lambda: begin.call_count > 1)
 
 
+@pytest.mark.slow
 def test_restarted_server_keeps_a_received_snapshot_until_there_is_a_leader() -> None:
     """Only a leader makes the restored commit index usable, so the snapshot must wait for one."""
     run = running(5, misread=0.01, payload_bytes=32_000)  # Read errors shorten the repair timers.
@@ -165,6 +168,7 @@ def test_simulator_does_not_wipe_a_learner_that_may_soon_become_a_voter() -> Non
     assert not run.budget.may_lose(learner_of(run))
 
 
+@pytest.mark.slow
 def test_simulator_delays_voter_removal_until_the_leader_notices_a_lost_disk() -> None:
     run = running(4)
     run.budget.lose(learner_of(run))
@@ -246,6 +250,7 @@ def test_outdated_client_may_time_out_during_an_election() -> None:
     assert not client._is_excused(TimedOut())
 
 
+@pytest.mark.slow
 def test_simulated_log_rollback_loses_at_least_one_command(monkeypatch: pytest.MonkeyPatch) -> None:
     """A server that continues from a snapshot cannot detect the loss of an empty record."""
     run, seqs = Simulation(0, calm_plan(2, shared_log=True, heal_all=True)), []
@@ -258,6 +263,7 @@ def test_simulated_log_rollback_loses_at_least_one_command(monkeypatch: pytest.M
     assert run.world.history.model.seq > seqs[0]
 
 
+@pytest.mark.slow
 def test_refused_final_call_is_repeated_after_the_operator_breaks_a_tie(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -34,7 +34,7 @@ def torture(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, A
     return status, json.loads(capsys.readouterr().out.splitlines()[-1])
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     history = tmp_path / "history.jsonl"
     status, report = torture(
@@ -72,7 +72,7 @@ def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_p
         ("switch", "switches"),
     ],
 )
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_passes_with_reconfigurations(
     capsys: pytest.CaptureFixture[str], kind: str, count: str
 ) -> None:
@@ -87,7 +87,7 @@ def test_torture_passes_with_reconfigurations(
 
 
 @pytest.mark.parametrize("option", ["--transport", "--client-transport"])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_over_tcp_reports_the_sockets_that_the_servers_used(
     capsys: pytest.CaptureFixture[str], option: str
 ) -> None:
@@ -116,7 +116,7 @@ def test_unusable_torture_transport_is_a_usage_error(
     assert complaint in printed["error"]["message"]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_skips_membership_faults_with_two_servers(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -143,6 +143,7 @@ def test_unknown_torture_fault_is_a_usage_error(capsys: pytest.CaptureFixture[st
     assert "unknown fault 'gremlins'; choose from leader_kill," in printed["error"]["message"]
 
 
+@pytest.mark.slow
 def test_empty_fault_list_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     for text in ("", " , "):
         status, printed = torture(capsys, "--faults", text)
@@ -265,7 +266,7 @@ def network() -> Any:
 
 
 @pytest.mark.parametrize("more", [(), ("--transport", "tcp")])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_campaign_passes_in_network_namespaces(
     capsys: pytest.CaptureFixture[str], more: tuple[str, ...]
 ) -> None:
@@ -332,7 +333,7 @@ def received(network: Namespaces, listener: int, speaker: int) -> str:
     return " ".join(word.removesuffix(mark) for word in words if word.endswith(mark))
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_namespace_faults_block_the_expected_traffic(network: Namespaces) -> None:
     assert received(network, 1, 0) == "all direct"
     network.cut_one_way(0, "mute", 1)
@@ -355,6 +356,7 @@ def test_namespace_faults_block_the_expected_traffic(network: Namespaces) -> Non
     assert received(network, 1, 0) == "all direct"
 
 
+@pytest.mark.slow
 def test_namespace_loss_drops_packets_in_the_kernel(network: Namespaces) -> None:
     if reason := network.why_no_loss():
         pytest.skip(reason)
@@ -382,7 +384,7 @@ def test_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     """All servers are killed, even paused ones, and the mounts and the directory are removed."""
     command = [sys.executable, "-m", "distinv", "torture", "--servers", "2", "--json"]
@@ -419,7 +421,7 @@ def _command_lines() -> list[str]:
     return found
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_checker_handles_a_long_history() -> None:
     """A quadratic checker would take minutes for these 20,000 calls."""
     from test_torture_checker import call, done, lines
@@ -438,7 +440,7 @@ def test_checker_handles_a_long_history() -> None:
     assert check(calls).problems == ()
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_torture_detects_an_injected_bug(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

@@ -41,6 +41,7 @@ def history() -> list[Call]:
     return anyio.run(record, backend=backend, backend_options=options)
 
 
+@pytest.mark.slow
 def test_history_with_orders_and_late_movements_is_valid(
     history: list[Call], tmp_path: Path
 ) -> None:

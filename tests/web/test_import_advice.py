@@ -205,6 +205,7 @@ def test_advice_works_in_a_shell(case, store, run, tmp_path):
     assert (status, stock_of(store.iter_levels())) == (0, case.gives)
 
 
+@pytest.mark.slow
 @every_case
 @pytest.mark.anyio
 async def test_advice_works_over_http(case):

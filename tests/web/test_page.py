@@ -120,6 +120,7 @@ async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
     assert await shop.client.available("MUG") == 6
 
 
+@pytest.mark.slow
 @both_loops
 @pytest.mark.parametrize("server_count", [3])
 async def test_form_keeps_its_key_after_a_timeout(shop):
@@ -267,6 +268,7 @@ async def test_page_hides_stock_without_the_read_right(shop):
         assert "Blue mug" not in await shop.text("/")
 
 
+@pytest.mark.slow
 async def test_page_links_work_when_mounted(shop):
     shop.app = Starlette(routes=[Mount("/stock", shop.app)])
     links = re.findall(r'(?:href|src|action)="(/.*?)"', await shop.text("/stock/"))

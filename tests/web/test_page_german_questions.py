@@ -52,12 +52,14 @@ def importer_texts():
     yield from re.findall(r'(?:^name|\breason) = "(.+?)"', systems, re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_every_text_of_the_importer_has_a_german_translation():
     texts = set(importer_texts())
     assert "ignore the column" in texts
     assert texts - {*GERMAN.phrases} == set(), "add these to de_importer.toml"
 
 
+@pytest.mark.slow
 def test_every_translation_is_chosen_for_its_text_and_keeps_the_values():
     for english, german in GERMAN.phrases.items():
         values = [f"'line {at}'" for at in range(english.count("{}"))]

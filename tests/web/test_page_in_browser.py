@@ -17,7 +17,10 @@ from distinv import sync
 from distinv.testing.processes import ServerProcesses
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
+]
 expect.set_options(timeout=30_000)
 
 
@@ -64,7 +67,6 @@ def page(shop, browser):
         assert problems == []
 
 
-@pytest.mark.sweep
 def test_page_stays_live_through_leader_and_quorum_loss(shop, page):
     row = page.locator("tr[data-key=MUG]")
     row.get_by_role("link").focus()
@@ -104,7 +106,6 @@ def test_receive_form_works_by_keyboard_during_live_updates(shop, page):
     expect(page.locator("#summary")).to_contain_text("73 available")
 
 
-@pytest.mark.sweep
 def test_scans_are_counted_exactly_once_on_a_bad_network(shop, page):
     page.get_by_role("link", name="Stocktakes").click()
     page.get_by_role("button", name="Start a stocktake").click()
@@ -153,7 +154,6 @@ def test_scans_are_counted_exactly_once_on_a_bad_network(shop, page):
     assert shop.client.available("4006381333931") == 21
 
 
-@pytest.mark.sweep
 def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
     page.goto(f"/ui/stocktake?id={shop.client.open_count().id}")
     expect(page.locator("input:focus")).to_be_visible()
@@ -174,7 +174,6 @@ def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
 
 
 @pytest.mark.parametrize("first", [0, 1])
-@pytest.mark.sweep
 def test_every_view_fits_the_viewport_and_passes_axe(shop, page, first):
     """The views alternate between two display settings, and `first` swaps them."""
     count = shop.client.open_count()
@@ -211,7 +210,6 @@ def quantity(page, name):
     return page.get_by_label(f"Quantity of {name}")
 
 
-@pytest.mark.sweep
 def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen):
     keyboard, bookings, before = screen.keyboard, [], shop.client.available("MUG")
     screen.get_by_label("Delivery note").fill("DN-7")
@@ -248,7 +246,6 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
     shop.call(leader.start)
 
 
-@pytest.mark.sweep
 def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen):
     def sell(reference, *codes):
         screen.get_by_label("Order or receipt").fill(reference)
@@ -301,7 +298,6 @@ def test_duplicated_tab_does_not_book_the_queue_again(shop, screen):
     assert [entry.delta for entry in shop.client.ledger(reference="DN-TWINS")] == [1, 1]
 
 
-@pytest.mark.sweep
 def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):
     keyboard = screen.keyboard
     shop.client.put_item("22423", name="Cake stand")
@@ -328,7 +324,6 @@ def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):
     assert shop.client.available("MUG") == before + 22423
 
 
-@pytest.mark.sweep
 def test_time_of_a_count_is_in_the_time_zone_of_the_browser(shop, browser):
     count = shop.client.open_count()
     with browser.new_context(base_url=shop.url, timezone_id="America/St_Johns") as context:
@@ -347,7 +342,6 @@ def test_time_of_a_count_is_in_the_time_zone_of_the_browser(shop, browser):
     assert shop.client.get_count(count).lines[0].expected == 0
 
 
-@pytest.mark.sweep
 def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, page):
     def upload(rows):
         page.goto("/ui/files?lang=de")

@@ -288,6 +288,7 @@ async def test_long_search_stops_and_can_be_continued(shop, monkeypatch):
     assert link(html, "next") == "/ui/history?location=main&after=95-0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_lists_return_after_an_outage(shop):
     shop.cluster.cut(*await shop.cluster.followers())

@@ -140,6 +140,7 @@ async def test_shortage_names_every_line_and_keeps_them(shop):
     assert "Booked: −1." in (await rejected.send("book")).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_list_that_changes_after_a_lost_response_is_not_booked_twice(shop):
     screen = await (await visit(shop)).scan("MUG")
@@ -273,6 +274,7 @@ async def test_undo_names_the_goods_that_are_gone(shop):
     assert 'data-url=""' in rejected.html, "a poll would replace the explanation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_undo_can_be_sent_again_after_an_outage(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
@@ -371,6 +373,7 @@ async def test_history_returns_parts_of_a_sale_once_and_never_too_many(shop):
     assert (await visit(shop, "/ui/booking?seq=9999")).status == 404
 
 
+@pytest.mark.slow
 async def test_history_undoes_a_booking_again_after_its_undo_was_undone(shop):
     await shop.client.receive({"MUG": 10})
     delivery = await newest_booking(shop)

@@ -349,6 +349,7 @@ async def test_unusable_files_get_a_message_without_server_paths(browser, monkey
     assert browser.response.status == 413
 
 
+@pytest.mark.slow
 async def test_uploads_are_limited_in_number_size_and_age(app, browser, monkeypatch):
     monkeypatch.setattr(upload_store, "UPLOADS_PER_VISITOR", 2)
     monkeypatch.setattr(upload_store, "BYTES_MAX", 40)

@@ -143,7 +143,7 @@ def sales(tmp_path):
     ]
 
 
-@pytest.mark.sweep
+@pytest.mark.slow
 def test_a_whole_day_ends_with_the_calculated_stock(day, sales, tmp_path):
     sold = Counter()
     for line in sales:

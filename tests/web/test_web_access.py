@@ -87,6 +87,7 @@ async def test_metrics_are_not_served_under_a_foreign_host_name(needs_credential
         assert not ADDRESS.search(rejected.body)
 
 
+@pytest.mark.slow
 @in_virtual_time
 @pytest.mark.parametrize("key", [new_key(), KEY], ids=["foreign", "revoked"])
 async def test_server_addresses_are_hidden_if_the_credential_is_invalid(key):

@@ -33,6 +33,7 @@ async def call():
         yield Caller(make_app(client, stock=stock))
 
 
+@pytest.mark.slow
 async def test_no_route_ignores_a_failing_precondition(call):
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
@@ -91,6 +92,7 @@ async def test_if_match_accepts_a_bare_version(call):
     assert (await call("PUT", "/levels/MUG", NINE, if_match=f'"{version}"')).status == 200
 
 
+@pytest.mark.slow
 async def test_queries_support_etag_lists_wildcards_and_weak_etags(call):
     for path in "/items/MUG", "/levels/MUG", "/ui/stocktakes":
         await anyio.sleep(10)  # Wait until the page's stock copy has the server's status.

@@ -32,6 +32,7 @@ def check(value, schema):
     Draft202012Validator({**schema, "components": {"schemas": closed}}).validate(value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_every_response_has_only_documented_fields_and_headers(call):
     for operation, path, value in every_request():
@@ -45,6 +46,7 @@ async def test_every_response_has_only_documented_fields_and_headers(call):
                 check(answer.json, described["content"][answer.headers["content-type"]]["schema"])
 
 
+@pytest.mark.slow
 async def test_every_exception_and_event_matches_its_schema(call):
     for kind in vars(errors).values():
         if isinstance(kind, type) and issubclass(kind, errors.DistinvError):

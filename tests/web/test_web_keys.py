@@ -99,6 +99,7 @@ async def test_idempotency_key_is_found_if_it_was_stored_with_quotes(shop, tmp_p
 # --- unknown outcomes -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     ann, bob = ({"authorization": f"Bearer {token(name)}"} for name in ("ann", "bob"))
@@ -124,6 +125,7 @@ async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     assert await shop.client.available("MUG") == 4
 
 
+@pytest.mark.slow
 async def test_retry_returns_504_if_its_precondition_cannot_be_checked(shop, key):
     await lose_quorum(shop)
     for headers in {}, {"if_match": "*"}:
@@ -131,6 +133,7 @@ async def test_retry_returns_504_if_its_precondition_cannot_be_checked(shop, key
         assert put.status == 504
 
 
+@pytest.mark.slow
 async def test_retry_after_a_lost_response_never_returns_503(shop, key):
     """The application cannot know whether a response reached the caller."""
     await shop.call("POST", "/ship", ONE, idempotency_key=key)
@@ -152,6 +155,7 @@ async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key
         assert (await shop.call("POST", "/ship", ONE, idempotency_key=key)).status == 504
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signed_in", [False, True])
 @pytest.mark.parametrize(
     ("path", "fields"),
@@ -180,6 +184,7 @@ async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
 
 
+@pytest.mark.slow
 async def test_scan_outcome_is_still_unknown_after_a_failed_retry(shop, key, monkeypatch):
     record_count = shop.client.record_count
 

@@ -35,7 +35,8 @@ def events_in(part):
     return [json.loads(line[6:]) for line in part.splitlines() if line.startswith(b"data: ")]
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 2))])
 async def test_slow_or_reconnecting_readers_receive_every_change(seed):
     random, got = Random(seed), []
 
