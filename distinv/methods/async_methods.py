@@ -19,6 +19,7 @@ from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
 from distinv.api.cursors import cursor_of
 from distinv.methods import holding
+from distinv.methods.options import call_options, query_options
 from distinv.model import (
     MAIN,
     AttributeValue,
@@ -88,19 +89,7 @@ class AsyncMethods:
             ItemNotEmpty: The unit or scale would change while the item has stock or backorders.
             Rejected: The unit would change while the item has a reorder point.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.put_item(
@@ -143,19 +132,7 @@ class AsyncMethods:
             ItemNotEmpty: The item still has stock or backorders.
             StaleVersion: The item's version differs from `if_version`.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
         )
@@ -188,19 +165,7 @@ class AsyncMethods:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout
         )
@@ -231,19 +196,7 @@ class AsyncMethods:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.set_thresholds(sku, reorder_point=reorder_point, **given), timeout
         )
@@ -277,19 +230,7 @@ class AsyncMethods:
         Raises:
             InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.put_location(name, sellable=sellable, **given), timeout
         )
@@ -318,19 +259,7 @@ class AsyncMethods:
             ItemNotEmpty: The location still has stock or backorders.
             InvalidLocation: The location is "main", which cannot be deleted.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.delete_location(name, **given), timeout)
 
     async def reserve(
@@ -380,19 +309,7 @@ class AsyncMethods:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.reserve(
@@ -448,19 +365,7 @@ class AsyncMethods:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.backorder(lines, location=location, at_most=at_most, **given),
@@ -509,19 +414,7 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: An increase is at a location that is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.amend(reservation, lines, location=location, if_version=if_version, **given),
@@ -559,19 +452,7 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
 
     async def commit(
@@ -605,19 +486,7 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.commit(reservation, **given), timeout)
 
     async def release(
@@ -654,19 +523,7 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled, or has ended and `lines` are given.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
         )
@@ -705,19 +562,7 @@ class AsyncMethods:
             ReservationClosed: The reservation was already fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
 
     async def receive(
@@ -750,19 +595,7 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             ItemDiscontinued: An item is discontinued.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.receive(lines, location=location, **given), timeout
         )
@@ -805,19 +638,7 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.ship(
@@ -865,19 +686,7 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.purchase(
@@ -919,19 +728,7 @@ class AsyncMethods:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.adjust(lines, delta, location=location, **given), timeout
         )
@@ -981,19 +778,7 @@ class AsyncMethods:
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.set_on_hand(
@@ -1043,19 +828,7 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: The source and destination are the same, or a line has a location.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.transfer(lines, source, destination, **given), timeout
         )
@@ -1109,19 +882,7 @@ class AsyncMethods:
             Rejected: The history does not determine the resulting stock. Count again.
             StaleVersion: The unit or scale of one of its items has changed since.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.reverse(seq, lines, location=location, restock=restock, **given),
@@ -1156,19 +917,7 @@ class AsyncMethods:
             UnknownLocation: The location does not exist.
             Rejected: `Limits.counts_max` stocktakes are already open.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.open_count(location=location, **given), timeout
         )
@@ -1211,19 +960,7 @@ class AsyncMethods:
             Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.record_count(count, lines, add=add, **given), timeout
         )
@@ -1254,19 +991,7 @@ class AsyncMethods:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend, calls.remove_from_count(count, skus, **given), timeout
         )
@@ -1315,19 +1040,7 @@ class AsyncMethods:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
             calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **given),
@@ -1357,19 +1070,7 @@ class AsyncMethods:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.discard_count(count, **given), timeout)
 
     async def execute(
@@ -1400,19 +1101,7 @@ class AsyncMethods:
             DistinvError: An operation was rejected, so none was applied. This is the error of the first
                 rejected operation, whose index is in `error.operation`.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(self._backend, calls.execute(ops, **given), timeout)
 
     async def level(
@@ -1444,13 +1133,7 @@ class AsyncMethods:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
 
     async def levels(
@@ -1476,13 +1159,7 @@ class AsyncMethods:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.levels(keys, **given))
 
     async def available(
@@ -1512,13 +1189,7 @@ class AsyncMethods:
             UnknownItem: The item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(
             query_builders.available(
                 sku, location=location, locations=locations, keep=keep, **given
@@ -1543,13 +1214,7 @@ class AsyncMethods:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.get_item(sku, **given))
 
     async def find_items(
@@ -1574,13 +1239,7 @@ class AsyncMethods:
         Returns:
             Up to 1,000 items, sorted by SKU. Several items may share a barcode.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.find_items(code, **given))
 
     async def list_items(
@@ -1604,13 +1263,7 @@ class AsyncMethods:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_items(prefix, after, limit, **given), cursor_of(after)
         )
@@ -1633,13 +1286,7 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -1659,13 +1306,7 @@ class AsyncMethods:
         Args:
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.list_locations(**given))
 
     async def list_levels(
@@ -1705,13 +1346,7 @@ class AsyncMethods:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_levels(
                 prefix, location, below, after, limit, at=at, **given
@@ -1753,13 +1388,7 @@ class AsyncMethods:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -1803,13 +1432,7 @@ class AsyncMethods:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.ledger(
                 sku=sku,
@@ -1857,13 +1480,7 @@ class AsyncMethods:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -1897,13 +1514,7 @@ class AsyncMethods:
             The digest. Two inventories have the same digest if each SKU has the same total on hand in
             both.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.digest(**given))
 
     async def get_reservation(
@@ -1924,13 +1535,7 @@ class AsyncMethods:
         Raises:
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.get_reservation(reservation, **given))
 
     async def list_reservations(
@@ -1960,13 +1565,7 @@ class AsyncMethods:
             newest_first: List the reservations in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_reservations(
                 state,
@@ -2004,13 +1603,7 @@ class AsyncMethods:
             newest_first: List the reservations in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -2043,13 +1636,7 @@ class AsyncMethods:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.get_count(count, **given))
 
     async def list_counts(
@@ -2071,13 +1658,7 @@ class AsyncMethods:
             limit: Maximum number of stocktakes in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
         )
@@ -2098,13 +1679,7 @@ class AsyncMethods:
         Args:
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend, lambda after, limit: query_builders.list_counts(after, limit, **given)
@@ -2136,13 +1711,7 @@ class AsyncMethods:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
             cursor_of(after),
@@ -2171,13 +1740,7 @@ class AsyncMethods:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -2207,13 +1770,7 @@ class AsyncMethods:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
             cursor_of(after),
@@ -2237,13 +1794,7 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -2271,13 +1822,7 @@ class AsyncMethods:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
             lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
             cursor_of(after),
@@ -2301,13 +1846,7 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
@@ -2332,13 +1871,7 @@ class AsyncMethods:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_fully(query_builders.get_reorder_point(sku, **given))
 
     def hold(
@@ -2383,21 +1916,9 @@ class AsyncMethods:
             ReservationClosed: The idempotency key was already used for a reservation that has since
                 ended.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = call_options(
+            options, reason, reference, note, occurred_at, late, idempotency_key, timeout
+        )
         return holding.hold(
             self,
             lines,

@@ -26,6 +26,7 @@ from distinv.api.values import (
 from distinv.layout import Layout
 from distinv.methods import holding
 from distinv.methods.async_inventory import AsyncInventory
+from distinv.methods.options import call_options, query_options
 from distinv.model import (
     MAIN,
     AttributeValue,
@@ -101,19 +102,7 @@ class BlockingInventory:
             ItemNotEmpty: The unit or scale would change while the item has stock or backorders.
             Rejected: The unit would change while the item has a reorder point.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -158,19 +147,7 @@ class BlockingInventory:
             ItemNotEmpty: The item still has stock or backorders.
             StaleVersion: The item's version differs from `if_version`.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
@@ -205,19 +182,7 @@ class BlockingInventory:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout)
         )
@@ -248,19 +213,7 @@ class BlockingInventory:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -298,19 +251,7 @@ class BlockingInventory:
         Raises:
             InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.put_location(name, sellable=sellable, **given), timeout)
         )
@@ -339,19 +280,7 @@ class BlockingInventory:
             ItemNotEmpty: The location still has stock or backorders.
             InvalidLocation: The location is "main", which cannot be deleted.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(calls.send(self._backend, calls.delete_location(name, **given), timeout))
 
     def reserve(
@@ -401,19 +330,7 @@ class BlockingInventory:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -471,19 +388,7 @@ class BlockingInventory:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -534,19 +439,7 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: An increase is at a location that is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -586,19 +479,7 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
         )
@@ -634,19 +515,7 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(calls.send(self._backend, calls.commit(reservation, **given), timeout))
 
     def release(
@@ -683,19 +552,7 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled, or has ended and `lines` are given.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
@@ -736,19 +593,7 @@ class BlockingInventory:
             ReservationClosed: The reservation was already fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
         )
@@ -783,19 +628,7 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             ItemDiscontinued: An item is discontinued.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.receive(lines, location=location, **given), timeout)
         )
@@ -838,19 +671,7 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -900,19 +721,7 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -956,19 +765,7 @@ class BlockingInventory:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend, calls.adjust(lines, delta, location=location, **given), timeout
@@ -1020,19 +817,7 @@ class BlockingInventory:
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -1084,19 +869,7 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: The source and destination are the same, or a line has a location.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.transfer(lines, source, destination, **given), timeout)
         )
@@ -1150,19 +923,7 @@ class BlockingInventory:
             Rejected: The history does not determine the resulting stock. Count again.
             StaleVersion: The unit or scale of one of its items has changed since.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -1199,19 +960,7 @@ class BlockingInventory:
             UnknownLocation: The location does not exist.
             Rejected: `Limits.counts_max` stocktakes are already open.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.open_count(location=location, **given), timeout)
         )
@@ -1254,19 +1003,7 @@ class BlockingInventory:
             Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.record_count(count, lines, add=add, **given), timeout)
         )
@@ -1297,19 +1034,7 @@ class BlockingInventory:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(self._backend, calls.remove_from_count(count, skus, **given), timeout)
         )
@@ -1358,19 +1083,7 @@ class BlockingInventory:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
             calls.send(
                 self._backend,
@@ -1402,19 +1115,7 @@ class BlockingInventory:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(calls.send(self._backend, calls.discard_count(count, **given), timeout))
 
     def execute(
@@ -1445,19 +1146,7 @@ class BlockingInventory:
             DistinvError: An operation was rejected, so none was applied. This is the error of the first
                 rejected operation, whose index is in `error.operation`.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
+        given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(calls.send(self._backend, calls.execute(ops, **given), timeout))
 
     def level(
@@ -1489,13 +1178,7 @@ class BlockingInventory:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
         )
@@ -1523,13 +1206,7 @@ class BlockingInventory:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.levels(keys, **given)))
 
     def available(
@@ -1559,13 +1236,7 @@ class BlockingInventory:
             UnknownItem: The item does not exist.
             UnknownLocation: A location does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_fully(
                 query_builders.available(
@@ -1592,13 +1263,7 @@ class BlockingInventory:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.get_item(sku, **given)))
 
     def find_items(
@@ -1623,13 +1288,7 @@ class BlockingInventory:
         Returns:
             Up to 1,000 items, sorted by SKU. Several items may share a barcode.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.find_items(code, **given)))
 
     def list_items(
@@ -1653,13 +1312,7 @@ class BlockingInventory:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_items(prefix, after, limit, **given),
@@ -1685,13 +1338,7 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -1713,13 +1360,7 @@ class BlockingInventory:
         Args:
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.list_locations(**given)))
 
     def list_levels(
@@ -1759,13 +1400,7 @@ class BlockingInventory:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_levels(
@@ -1809,13 +1444,7 @@ class BlockingInventory:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -1861,13 +1490,7 @@ class BlockingInventory:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.ledger(
@@ -1917,13 +1540,7 @@ class BlockingInventory:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -1959,13 +1576,7 @@ class BlockingInventory:
             The digest. Two inventories have the same digest if each SKU has the same total on hand in
             both.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.digest(**given)))
 
     def get_reservation(
@@ -1986,13 +1597,7 @@ class BlockingInventory:
         Raises:
             UnknownReservation: The reservation does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_fully(query_builders.get_reservation(reservation, **given))
         )
@@ -2024,13 +1629,7 @@ class BlockingInventory:
             newest_first: List the reservations in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_reservations(
@@ -2070,13 +1669,7 @@ class BlockingInventory:
             newest_first: List the reservations in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -2111,13 +1704,7 @@ class BlockingInventory:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.get_count(count, **given)))
 
     def list_counts(
@@ -2139,13 +1726,7 @@ class BlockingInventory:
             limit: Maximum number of stocktakes in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
@@ -2168,13 +1749,7 @@ class BlockingInventory:
         Args:
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -2209,13 +1784,7 @@ class BlockingInventory:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
@@ -2246,13 +1815,7 @@ class BlockingInventory:
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -2284,13 +1847,7 @@ class BlockingInventory:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
@@ -2316,13 +1873,7 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -2352,13 +1903,7 @@ class BlockingInventory:
             limit: Maximum number of items in the page, up to 1,000.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
@@ -2384,13 +1929,7 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             read, min_seq, timeout: See `ReadOptions`.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return iterate_now(
             paging.rows(
@@ -2419,13 +1958,7 @@ class BlockingInventory:
         Raises:
             UnknownItem: The item does not exist.
         """
-        given: Any = options
-        if read != "linearizable":
-            given["read"] = read
-        if min_seq is not None:
-            given["min_seq"] = min_seq
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.get_reorder_point(sku, **given)))
 
     def resolve(
@@ -2725,21 +2258,9 @@ class BlockingInventory:
             ReservationClosed: The idempotency key was already used for a reservation that has since
                 ended.
         """
-        given: Any = options
-        if reason is not None:
-            given["reason"] = reason
-        if reference is not None:
-            given["reference"] = reference
-        if note is not None:
-            given["note"] = note
-        if occurred_at is not None:
-            given["occurred_at"] = occurred_at
-        if late is not None:
-            given["late"] = late
-        if idempotency_key is not None:
-            given["idempotency_key"] = idempotency_key
-        if timeout is not None:
-            given["timeout"] = timeout
+        given = call_options(
+            options, reason, reference, note, occurred_at, late, idempotency_key, timeout
+        )
         return holding.blocking_hold(
             self,
             lines,
