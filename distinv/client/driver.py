@@ -28,7 +28,7 @@ from distinv.client.session import ClientSession
 from distinv.config import SECOND
 from distinv.errors import DistinvError, Overloaded, PluginError
 from distinv.transport.api import Address, Datagram, Transport
-from distinv.transport.lines import Line, lend_line
+from distinv.transport.lent_socket import LentSocket, borrow_socket
 from distinv.wire.events import Notice
 
 LOGGER = logging.getLogger("distinv.client")
@@ -166,13 +166,16 @@ class ClientDriver:
 
     # --- Lending the session (see `lending`) --------------------------------------------------
 
-    def lend_line(self) -> tuple[Address, Line] | None:
-        """Return the address of the current server and the line to it, if there is one."""
+    def lend_socket(self) -> tuple[Address, LentSocket] | None:
+        """Return the address of the current server and the socket to it, if that can be lent."""
         address = self.session.linked_address
         if address is None or self.failure is not None:
             return None
-        line = lend_line(self._connections if type(address) is Dialed else self._transport, address)
-        return None if line is None else (address, line)
+        transport = self._connections if type(address) is Dialed else self._transport
+        socket = borrow_socket(transport, address)
+        if socket is None:
+            return None
+        return address, socket
 
     def resume(self, unsent: Sequence[tuple[Address, bytes]]) -> None:
         """Continue after another thread has used the session and produced the `unsent` output."""

@@ -134,16 +134,25 @@ class LoopThread:
 
     def free_lender(self) -> Lender | None:
         """Return the lender if the caller may borrow the session without overtaking a job."""
-        # gevent may have patched the process since the loop started. A finalizer may be running on
-        # the loop's thread, where it could not wait for the loop to continue its call.
-        if self._lender is None or uses_gevent() or get_ident() == self._ident:
+        lender = self._lender
+        if lender is None:
             return None
-        return self._lender if self._lender.is_offering() and not self._inbox else None
+        if uses_gevent():
+            return None  # gevent has patched the process since the loop started.
+        if get_ident() == self._ident:
+            return None  # A finalizer on the loop's thread could not wait for the loop's help.
+        if not lender.is_offering():
+            return None
+        if self._inbox:
+            return None  # A waiting job may be an earlier, interrupted command of this thread.
+        return lender
 
     def _wait_for(self, function: Callable[[], Any]) -> _Job:
+        """Submit a job, and block until it has finished or the loop has ended."""
         if native_ident() == self._ident:
             raise WrongEventLoop("a blocking client cannot be called from its own event loop")
-        job = _Job(function, done := new_signal())
+        done = new_signal()
+        job = _Job(function, done)
         self._submit(job)
         wait_without_table(done.wait)
         return job
@@ -156,17 +165,20 @@ class LoopThread:
             self._fail_jobs()
 
     def _wake_up(self) -> None:
+        """Make the loop look at its inbox, whether it waits on its sockets or naps."""
         with suppress(RuntimeError):  # The loop has just ended.
             self._wake()
         if self._lender is not None:
             self._lender.recall()
 
     def _take_jobs(self) -> Iterator[_Job]:
-        with suppress(IndexError):
+        """Empty the inbox. While the loop is stopping, the jobs stay there until it has ended."""
+        with suppress(IndexError):  # Several threads may take jobs, so a check could be outdated.
             while self._failure is not None or not self._stopping:
                 yield self._inbox.popleft()
 
     def _end(self, failure: BaseException) -> None:
+        """Record that the loop has ended, and fail the waiting jobs and all later ones."""
         self._ident = None  # Another thread may get the same id.
         self._on_end()
         self._failure = failure
@@ -180,14 +192,11 @@ class LoopThread:
 
     def _run(self) -> None:
         self._ident = native_ident()
-        options: dict[str, Any] = {"loop_factory": _gevent_loop} if uses_gevent() else {}
-        if self._driver is not None and self._backend == "asyncio":
-            options.setdefault("loop_factory", partial(self._lending_loop, self._driver))
-        elif self._backend == "asyncio":
-            options.setdefault("loop_factory", steady_loop)
+        options = self._loop_options()
         try:
             anyio.run(self._serve, backend=self._backend, backend_options=options)
         except BaseException as error:
+            # Callers should see the original error, not the task groups' wrappers.
             while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
                 error = error.exceptions[0]
             self._end(error)
@@ -195,11 +204,23 @@ class LoopThread:
             name = type(self._resource).__name__
             self._end(ConfigError(f"this {name} is closed; create a new one"))
 
+    def _loop_options(self) -> dict[str, Any]:
+        """Return anyio's options, which choose the kind of asyncio loop."""
+        if uses_gevent():
+            return {"loop_factory": _gevent_loop}
+        if self._backend != "asyncio":
+            return {}
+        if self._driver is None:
+            return {"loop_factory": steady_loop}
+        return {"loop_factory": partial(self._lending_loop, self._driver)}
+
     def _lending_loop(self, driver: Callable[[], ClientDriver | None]) -> asyncio.AbstractEventLoop:
+        """Return a loop that lends the driver's session while it sleeps, until it is stopped."""
         self._lender = Lender(lambda: None if self._stopping else driver(), self._wake_up)
         return steady_loop(self._lender)
 
     async def _serve(self) -> None:
+        """Keep the resource open, and run each job in a task of its own, until `stop`."""
         stopped = anyio.Event()
 
         def start_jobs() -> None:

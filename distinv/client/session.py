@@ -27,7 +27,7 @@ from distinv.client.context import Context
 from distinv.client.open_calls import Completion
 from distinv.client.reads import PendingRead
 from distinv.client.routing.servers import Server, host_and_port
-from distinv.client.stream import PendingCommand
+from distinv.client.stream import PendingCommand, StreamProgress
 from distinv.client.traffic import Traffic
 from distinv.entry import NodeId
 from distinv.errors import DistinvError, HistoryMismatch, Overloaded
@@ -221,7 +221,7 @@ class ClientSession:
         return [*self._reads.open.values()]
 
     @property
-    def progress(self) -> tuple[int, int, int]:
+    def progress(self) -> StreamProgress:
         """See `CommandStream.progress`."""
         return self._stream.progress
 
@@ -231,7 +231,7 @@ class ClientSession:
         return self._stream.session, self._stream.retries
 
     def succeed(
-        self, old: ClientSession, progress: tuple[int, int, int], long_polls: list[PendingRead]
+        self, old: ClientSession, progress: StreamProgress, long_polls: list[PendingRead]
     ) -> None:
         """Continue the work of a state machine that was interrupted in the middle of a method.
 
@@ -247,13 +247,15 @@ class ClientSession:
             address = server.address and host_and_port(server.address)
             self.router.table.add_reported(server.node, address, server.name)
         for read in long_polls:
-            self._calls.next_id = read.id
+            self._calls.next_id = read.id  # The watch is waiting for a completion with this id.
             self._reads.submit(
                 read.body, read.linearizable, read.min_seq, read.deadline, None, read.patience_us
             )
+        # Skip an id, because `old` may have been interrupted while it assigned one.
         self._calls.next_id = old._calls.next_id + 1
 
     def assume_sent(self, now: int) -> None:
         """Number the waiting commands, and treat their first attempts as sent and unanswered."""
-        if tuple(self._stream.requests(now)):
+        discarded = list(self._stream.requests(now))  # Building a request marks it as sent.
+        if discarded:
             self._stream.rewind(now)

@@ -79,6 +79,15 @@ class PendingCommand(msgspec.Struct, eq=False):
         self.stream.give_up(self)
 
 
+class StreamProgress(msgspec.Struct, frozen=True):
+    """The session that a stream uses, and how far the stream has come in it."""
+
+    session: int
+    nonce: int
+    finished: int
+    """Number up to which all commands of the session are finished."""
+
+
 class CommandStream:
     """The stream of commands from one client.
 
@@ -182,15 +191,17 @@ class CommandStream:
         return self._cursor > self._lowest or self._open_in_flight
 
     @property
-    def progress(self) -> tuple[int, int, int]:
-        """The tuple (session id, nonce, number). All commands up to that number are finished."""
-        return self.session, self._nonce, 0 if self._draining else self._lowest - 1
+    def progress(self) -> StreamProgress:
+        finished = 0 if self._draining else self._lowest - 1
+        return StreamProgress(self.session, self._nonce, finished)
 
-    def succeed(self, old: CommandStream, progress: tuple[int, int, int]) -> None:
+    def succeed(self, old: CommandStream, progress: StreamProgress) -> None:
         """Continue the session of `old` from its `progress` at a time when it held no command."""
-        self.session, self._nonce, finished = progress
-        self._lowest = self._next = self._cursor = finished + 1
-        self.retries, self._open_attempts = old.retries, old._open_attempts
+        self.session = progress.session
+        self._nonce = progress.nonce
+        self._lowest = self._next = self._cursor = progress.finished + 1
+        self.retries = old.retries
+        self._open_attempts = old._open_attempts
         for (session, number), result in old.unclaimed.results.items():
             self.unclaimed.keep(session, number, result)
 

@@ -259,7 +259,9 @@ class Traffic:
         history, stream = self.history, self.stream
         begun = history.begin(server_id, now)
         if begun and self._endpoint.connected(server_id):
-            self._endpoint.send(server_id, encode(history.query(*stream.progress)), now)
+            progress = stream.progress
+            query = history.query(progress.session, progress.nonce, progress.finished)
+            self._endpoint.send(server_id, encode(query), now)
         if history.undecided:
             begun |= self._pump_queries(server_id, now, local_only=True)
         return begun

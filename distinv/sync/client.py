@@ -1,4 +1,8 @@
-"""The blocking client of one cluster, which runs an asynchronous client in a thread."""
+"""The blocking client of one cluster, which runs an asynchronous client in a thread.
+
+That thread's event loop owns the asynchronous client, and other threads reach it through a portal.
+The exception is `DirectCalls`, which borrows the client's session while the loop sleeps.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +29,9 @@ from distinv.api.stock_copy import StockCopy
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.client import client, live
-from distinv.client.attempts import Attempts
 from distinv.client.loop_thread import LoopThread
 from distinv.client.status import KnownServer
-from distinv.config import Config
+from distinv.config import SECOND, Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.protocol.queries import History
@@ -58,8 +61,13 @@ class _Connection(Generic[Client]):
     is_borrowed: bool = False
     """Whether other code owns the event loop. If so, that code also closes the client."""
     direct: DirectCalls | None = None
+    """Runs calls on the caller's thread. None for a partitioned or a borrowed client."""
     owner: object = None
     """For a borrowed client, a reference that keeps the loop's owner from being collected."""
+
+    def wait_until_open(self) -> None:
+        """Wait until the loop runs calls. Raises the error if the sockets cannot be opened."""
+        self.portal.call(lambda: None)
 
 
 class ThreadBackend(Backend, Generic[Client]):
@@ -88,9 +96,15 @@ class ThreadBackend(Backend, Generic[Client]):
         """Return the blocking client's repr, without starting it."""
         connection = self.connections.get(process_key())
         text = self._unopened if connection is None else repr(connection.client)
-        return "<sync." + (text.replace(" unopened>", " closed>") if self._closed else text)[1:]
+        if self._closed:
+            text = text.replace(" unopened>", " closed>")
+        return "<sync." + text.removeprefix("<")
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        """Stop the thread of a client that was dropped without being closed, and warn about it.
+
+        `is_finalizing` is bound early, because the module's globals may be gone during shutdown.
+        """
         if is_finalizing() or getattr(self, "_closed", True):  # `__init__` may have failed.
             return
         if (loop := self._own_loop()) is not None:
@@ -106,8 +120,11 @@ class ThreadBackend(Backend, Generic[Client]):
             loop.stop()
 
     def _own_loop(self) -> LoopThread | None:
+        """Return the loop that this backend has started in this process, and so must stop."""
         connection = self.connections.get(process_key())
-        portal = None if connection is None or connection.is_borrowed else connection.portal
+        if connection is None or connection.is_borrowed:
+            return None
+        portal = connection.portal
         return portal if isinstance(portal, LoopThread) else None
 
     def connection(self) -> _Connection[Client]:
@@ -128,6 +145,7 @@ class ThreadBackend(Backend, Generic[Client]):
     def _open(self, process: int) -> _Connection[Client]:
         """Start the loop, unless another thread or greenlet has just done so."""
         made = self._make()
+        # A partitioned client has several sessions, and lends none of them.
         backend = backend_of(made) if isinstance(made, client.InventoryClient) else None
         # The loop must not refer to `self`, which could then never be collected.
         loop = LoopThread(
@@ -137,10 +155,12 @@ class ThreadBackend(Backend, Generic[Client]):
             driver=None if backend is None else partial(getattr, backend, "driver"),
         )
         direct = None if backend is None else DirectCalls(backend, loop)
-        connection = self.connections.setdefault(process, _Connection(loop, made, direct=direct))
-        if connection.portal is loop:
+        candidate = _Connection(loop, made, direct=direct)
+        # `setdefault` picks one winner without a lock, which an interruption could leave locked.
+        connection = self.connections.setdefault(process, candidate)
+        if connection is candidate:
             loop.start()
-            if self._closed:
+            if self._closed:  # Another thread called `close` before it could see this loop.
                 loop.stop()
         return connection
 
@@ -150,6 +170,7 @@ class ThreadBackend(Backend, Generic[Client]):
         return connection.portal.call(work, connection.client)
 
     async def send(self, call: Call[T], timeout: Timeout) -> T:
+        """Send a command. If the caller is interrupted, its idempotency key is left in doubt."""
         connection = self.connection()
         try:
             if (direct := connection.direct) is not None:
@@ -159,9 +180,7 @@ class ThreadBackend(Backend, Generic[Client]):
             raise
         except BaseException:  # Ctrl-C, or a timeout from gevent or a task queue.
             if call.idempotency_key:
-                _leave_in_doubt(
-                    connection, backend_of(connection.client).attempts, call.idempotency_key
-                )
+                _leave_in_doubt(connection, call.idempotency_key)
             raise
 
     async def begin(self, call: Call[Any], timeout: Timeout) -> Any:
@@ -182,10 +201,14 @@ class ThreadBackend(Backend, Generic[Client]):
         return self.call(lambda client: backend_of(client).next_history(watch))
 
 
-def _leave_in_doubt(connection: _Connection[Client], attempts: Attempts, key: str) -> None:
-    """Mark the outcome of an interrupted call as unknown, because the caller never sees the
-    result.
+def _leave_in_doubt(connection: _Connection[Client], key: str) -> None:
+    """Mark the key of an interrupted call as in doubt, because the caller never sees the result.
+
+    The key is marked twice. The first mark covers the caller's next call. But the interrupted call
+    may still be waiting for the loop, and would then settle the key when it succeeds. The second
+    mark follows the start of that call, and prevents this.
     """
+    attempts = backend_of(connection.client).attempts
 
     async def once_it_has_begun() -> None:
         await anyio.lowlevel.checkpoint()
@@ -204,9 +227,7 @@ class Threaded(BlockingInventory, Generic[Client]):
         return self._backend.describe()
 
     def __enter__(self) -> Self:
-        self._backend.connection().portal.call(
-            lambda: None
-        )  # Raises if the sockets cannot be opened.
+        self._backend.connection().wait_until_open()
         return self
 
     def __exit__(
@@ -266,6 +287,7 @@ class InventoryClient(Threaded[client.InventoryClient], ClusterMethods):
         backend: str = "asyncio",
         tracer: client.Tracer | None = None,
     ) -> None:
+        # Each process makes its own client, so iterators must be read into lists.
         addresses = servers if servers is None or isinstance(servers, str) else list(servers)
         make = partial(
             client.InventoryClient,
@@ -330,11 +352,13 @@ class LiveStock(live.LiveReads):
         """The running `LiveStock` of each process, by process id."""
 
     def _live(self) -> live.LiveStock:
-        connection, process = self._backend.connection(), process_key()
+        """Return this process's `LiveStock`, starting it in the client's loop on first use."""
+        connection = self._backend.connection()
+        process = process_key()
         if process not in self._running:
-            connection.portal.call(lambda: None)  # Raises if the sockets cannot be opened.
+            connection.wait_until_open()
             made = live.LiveStock(connection.client)
-            if self._running.setdefault(process, made) is made:
+            if self._running.setdefault(process, made) is made:  # Another thread may be first.
                 connection.portal.start_task_soon(partial(live.follow, made))
         return self._running[process]
 
@@ -342,7 +366,8 @@ class LiveStock(live.LiveReads):
     def copy(self) -> StockCopy:
         running = self._live()
         if not running.is_loaded:
-            self.wait(timeout=backend_of(self._backend.connection().client).timeout_us / 1e6)
+            timeout_us = backend_of(self._backend.connection().client).timeout_us
+            self.wait(timeout=timeout_us / SECOND)
         return running.copy
 
     @property

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from distinv.config import Limits, Network
 from distinv.transport.api import Address, Datagram
-from distinv.transport.lines import reraise_alarm
+from distinv.transport.lent_socket import reraise_alarm
 from distinv.transport.reply_source import ANCILLARY_BYTES, ReplySources
 
 _DATAGRAM_BYTES_MAX = 65_535

@@ -26,7 +26,7 @@ from distinv.transport.api import (
     TransportFactory,
     reliability_of,
 )
-from distinv.transport.lines import Line, lend_line
+from distinv.transport.lent_socket import LentSocket, borrow_socket
 
 LOGGER = logging.getLogger("distinv.transport")
 
@@ -134,8 +134,8 @@ class _HostedTransport:
                 raise
         raise self._host.failure
 
-    def lend_line(self, address: Address) -> Line | None:
-        return lend_line(self._plugin, address)
+    def lend_line(self, address: Address) -> LentSocket | None:
+        return borrow_socket(self._plugin, address)
 
     async def probe(self, address: Address) -> bool:
         return await self._plugin.probe(address)

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 from distinv.config import Limits
 from distinv.transport.api import Address
-from distinv.transport.lines import reraise_alarm
+from distinv.transport.lent_socket import reraise_alarm
 
 Ancillary: TypeAlias = list[tuple[int, int, bytes]]
 """Ancillary data, as returned by `recvmsg` and accepted by `sendmsg`."""

@@ -141,7 +141,7 @@ class TcpTransport:
             connection.send(group)
 
     def lend_line(self, address: Address) -> Connection | None:
-        """See `distinv.transport.lines`."""
+        """See `distinv.transport.lent_socket`."""
         connection = self._dialed.get(address)
         if connection is None or connection.source is None or connection.needs_loop or self.ready:
             return None

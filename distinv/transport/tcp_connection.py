@@ -19,7 +19,7 @@ from attrs import define
 
 from distinv._util.eventloop import Alarm, SocketReader
 from distinv.transport.api import Address, Datagram
-from distinv.transport.lines import reraise_alarm
+from distinv.transport.lent_socket import reraise_alarm
 
 MAGIC = b"distinv\x01"
 """Start of the greeting. The sender's listening port follows in two bytes, or 0 if it has none."""
@@ -80,7 +80,7 @@ class Connection:
         self.closed = False
         self.descriptor = -1
         self.is_lent = False
-        """Whether another thread uses the connection as a `Line`, and must not wake its tasks."""
+        """Whether another thread uses this as a `LentSocket`, and must not wake its tasks."""
         self.quiet_ticks = 0
         """Number of ticks since data last arrived."""
         self.unanswered_ticks = 0
@@ -152,7 +152,7 @@ class Connection:
                 self._shared.stats.stalled += 1
                 self.close(reset=True)
 
-    # --- the `Line` interface -------------------------------------------------------------------
+    # --- the `LentSocket` interface -------------------------------------------------------------
 
     @property
     def needs_loop(self) -> bool:

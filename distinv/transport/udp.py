@@ -30,7 +30,7 @@ from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.buffers import Receiver, fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.ipv6_socket import Ipv6Socket
-from distinv.transport.lines import reraise_alarm
+from distinv.transport.lent_socket import reraise_alarm
 from distinv.transport.reply_source import ANCILLARY_BYTES as ANCILLARY_BYTES  # A released name.
 from distinv.transport.reply_source import reply_sources
 from distinv.transport.resolve import is_loopback
@@ -144,11 +144,11 @@ class UdpTransport:
         self.stats.received += len(batch)
         return batch
 
-    def lend_line(self, address: Address) -> _UdpLine:
-        """See `distinv.transport.lines`."""
+    def lend_line(self, address: Address) -> _LentUdpSocket:
+        """See `distinv.transport.lent_socket`."""
         if ":" in address[0] and self._ipv6 is not None:
-            return _UdpLine(self, address, self._ipv6.socket.fileno(), self._ipv6.drain)
-        return _UdpLine(self, address, self._socket.fileno(), self._drain)
+            return _LentUdpSocket(self, address, self._ipv6.socket.fileno(), self._ipv6.drain)
+        return _LentUdpSocket(self, address, self._socket.fileno(), self._drain)
 
     async def probe(self, address: Address) -> bool:
         """Return True if the host responds with the ICMP error "port unreachable".
@@ -199,7 +199,9 @@ class UdpTransport:
 
 
 @define
-class _UdpLine:
+class _LentUdpSocket:
+    """The `LentSocket` of a UDP transport."""
+
     transport: UdpTransport
     address: Address
     descriptor: int

@@ -14,7 +14,7 @@ from distinv._util.hosts import format_address
 from distinv.client.routing.servers import Dialed, host_and_port
 from distinv.transport.api import Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
-from distinv.transport.lines import Line, lend_line
+from distinv.transport.lent_socket import LentSocket, borrow_socket
 
 LOGGER = logging.getLogger("distinv.client")
 
@@ -66,9 +66,12 @@ class Connections:
         for connection in [*self._entries]:
             self.close(connection)
 
-    def lend_line(self, connection: Dialed) -> Line | None:
+    def lend_line(self, connection: Dialed) -> LentSocket | None:
+        """Lend the socket of an open connection, as a transport does. See `borrow_socket`."""
         entry = self._entries.get(connection)
-        return None if entry is None else lend_line(entry.transport, host_and_port(connection))
+        if entry is None:
+            return None
+        return borrow_socket(entry.transport, host_and_port(connection))
 
     async def _run(self, connection: Dialed, entry: _Entry) -> None:
         address = host_and_port(connection)
