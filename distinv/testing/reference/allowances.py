@@ -1,138 +1,138 @@
-"""The units of each command that can still be reversed, in the reference model."""
+"""The *allowance* of a command: its units that can still be reversed.
+
+The allowance is kept for each `Part`, so that nobody can take back more than was sold. Each
+reversal appends a new total, and so the allowance at any earlier seq can be looked up.
+"""
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from math import inf
 
-from distinv.testing.reference.declarations import COMMANDS
-from distinv.testing.reference.state import Effects, LevelKey, Parts, Quantities, Rejection, State
+from distinv.testing.reference.declarations import is_movement_kind, is_sale_kind
+from distinv.testing.reference.quantities import LevelKey, Part, Parts
+from distinv.testing.reference.rejections import Rejection
+from distinv.testing.reference.state import Effects, ReversedTotal, State
 from distinv.wire.versions import Since
 
 
-def is_sale(effects: Effects) -> bool:
-    moving = {name for name, each in COMMANDS.items() if each.reason}
-    kinds = moving & {each["kind"] for each in effects.operations}
-    return bool(kinds) and kinds <= sale_kinds()
+def is_pure_sale(effects: Effects) -> bool:
+    """Return whether a command shipped goods, and had no other kind of movement."""
+    kinds = [operation["kind"] for operation in effects.operations]
+    movements = [kind for kind in kinds if is_movement_kind(kind)]
+    if not movements:
+        return False
+    return all(is_sale_kind(kind) for kind in movements)
 
 
-def sale_kinds() -> set[str]:
-    return {name for name, each in COMMANDS.items() if each.is_sale}
-
-
-def shipped(effects: Effects) -> Quantities:
+def shipped(effects: Effects) -> Counter[LevelKey]:
     """Return the units that a command shipped from the levels that it did not also count."""
-    units: Quantities = Counter()
+    units: Counter[LevelKey] = Counter()
     for entry in effects.entries:
         key = entry["sku"], entry["location"]
-        if entry["kind"] in sale_kinds() and key not in effects.counted:
+        if is_sale_kind(entry["kind"]) and key not in effects.counted:
             units[key] -= entry["delta"]
     return units
 
 
-def parts(state: State, seq: int) -> Parts:
-    """Return the change of stock of each part. Before protocol 4, a level had only one part."""
+def part_deltas(state: State, seq: int) -> Parts:
+    """Return the change of stock that each part of a command booked.
+
+    A level's shipped part comes before its other part.
+    """
     effects = state.history[seq]
+    if state.protocol < Since.ONE_COUNT_RULE:
+        return _net_deltas(effects)
     sold = shipped(effects)
-    found: Parts = {}
-    for key, delta in effects.booked.items():
-        if state.protocol < Since.ONE_COUNT_RULE:
-            found |= {(key, key in sold and delta < 0): delta} if delta else {}
-            continue
+    deltas: Parts = {}
+    for key, net_delta in effects.booked.items():
         if key in sold:
-            found[key, True] = -sold[key]
-        if delta + sold[key] or any(key in units for _, units in effects.unmoved):
-            found[key, False] = delta + sold[key]
-    return found
+            deltas[Part(key, is_shipped=True)] = -sold[key]
+        other_delta = net_delta + sold[key]
+        has_nominal_units = any(key in nominal.units for nominal in effects.nominal)
+        if other_delta or has_nominal_units:
+            deltas[Part(key, is_shipped=False)] = other_delta
+    return deltas
+
+
+def _net_deltas(effects: Effects) -> Parts:
+    """Return a command's parts before protocol 4, which knew only the net change of each level."""
+    sold = shipped(effects)
+    deltas: Parts = {}
+    for key, delta in effects.booked.items():
+        if delta:
+            is_shipped = key in sold and delta < 0
+            deltas[Part(key, is_shipped)] = delta
+    return deltas
 
 
 def sizes(state: State, seq: int) -> Parts:
-    unmoved: Counter[tuple[str, str]] = Counter()
-    for sale, units in state.history[seq].unmoved:
-        unmoved.update(units if sale in state.history else units.keys())
-    return {part: abs(delta) or unmoved[part[0]] for part, delta in parts(state, seq).items()}
+    """Return the whole allowance of a command, as it was before any reversal."""
+    nominal_units = _nominal_units(state, seq)
+    found: Parts = {}
+    for part, delta in part_deltas(state, seq).items():
+        if delta:
+            found[part] = abs(delta)
+        else:
+            found[part] = nominal_units[part.level]
+    return found
+
+
+def _nominal_units(state: State, seq: int) -> Counter[LevelKey]:
+    """Return the size of a command at the levels where it may have changed no stock."""
+    total: Counter[LevelKey] = Counter()
+    for nominal in state.history[seq].nominal:
+        for key, units in nominal.units.items():
+            if nominal.reversed_seq in state.history:
+                total[key] += units
+            else:  # A count has size 1, and so has a return whose sale is archived.
+                total[key] += 1
+    return total
 
 
 def left(state: State, seq: int, until: float = inf) -> Parts:
-    """Return the units of a command that were not reversed after the command at `until`."""
-    totals = [done for by_seq, done in state.undone.get(seq, ()) if by_seq <= until]
-    done = totals[-1] if totals else {}
-    rest = {
-        part: 0 if done is None else size - done.get(part, 0)
-        for part, size in sizes(state, seq).items()
-    }
-    # Protocol 3 booked the reversals of both parts of a level against the shipped one.
-    return {at: max(0, units + min(0, rest.get((at[0], True), 0))) for at, units in rest.items()}
+    """Return the allowance of a command, now or just after the command at `until`."""
+    whole = sizes(state, seq)
+    totals = [total for total in state.reversed_totals.get(seq, ()) if total.by_seq <= until]
+    if not totals:
+        return whole
+    reversed_units = totals[-1].units
+    if reversed_units is None:
+        return dict.fromkeys(whole, 0)
+    balances = {part: size - reversed_units.get(part, 0) for part, size in whole.items()}
+    allowance: Parts = {}
+    for part, balance in balances.items():
+        # Protocol 3 booked the reversals of both parts of a level against the shipped one. Any
+        # excess there belongs to the other part.
+        excess = max(0, -balances.get(Part(part.level, is_shipped=True), 0))
+        allowance[part] = max(0, balance - excess)
+    return allowance
+
+
+def is_used_up(state: State, seq: int) -> bool:
+    return not any(left(state, seq).values())
 
 
 def completed_by(state: State, seq: int) -> int | None:
-    """Return the first command that left nothing of `seq` to reverse."""
-    return next((by_seq for by_seq, done in state.undone.get(seq, ()) if done is None), None)
+    """Return the first command that left nothing of `seq` to reverse.
+
+    That command keeps this role even if it is reversed later, which restores the allowance.
+    """
+    for total in state.reversed_totals.get(seq, ()):
+        if total.units is None:
+            return total.by_seq
+    return None
 
 
 def leave(state: State, seq: int, rest: Parts) -> None:
     """Record that only `rest` of a command can still be reversed."""
-    if (by_seq := completed_by(state, seq)) == state.seq:
-        raise Rejection("already_exists")
-    done = {part: size - rest[part] for part, size in sizes(state, seq).items()}
-    total = done if by_seq or any(rest.values()) else None
-    state.undone[seq] = (*state.undone.get(seq, ()), (state.seq, total))
+    completing_seq = completed_by(state, seq)
+    if completing_seq == state.seq:
+        raise Rejection("already_exists")  # An earlier operation of this command used it up.
+    if completing_seq is None and not any(rest.values()):
+        total = ReversedTotal(state.seq, units=None)
+    else:
+        units = {part: size - rest[part] for part, size in sizes(state, seq).items()}
+        total = ReversedTotal(state.seq, units)
+    state.reversed_totals[seq] = (*state.reversed_totals.get(seq, ()), total)
     state.effects.undone.append(seq)
-
-
-def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
-    """Restore the allowances that a command used, as far as it has now been reversed itself."""
-    own = [at for at in after if not at[1]]
-    is_part = any(after[at] for at in own)
-    if any(before[at] != after[at] for at in own) and not _is_traceable(state, seq, is_part):
-        raise Rejection("rejected")
-    old, new = _given_back(state, seq, before), _given_back(state, seq, after)
-    for other in new:
-        now, whole = left(state, other), sizes(state, other)
-        rest = {at: min(whole[at], now[at] + new[other][at] - old[other][at]) for at in now}
-        if any(rest[at] < 0 for at in now):
-            raise Rejection("quantity_exceeded", shortages=[])
-        if rest != now:
-            leave(state, other, rest)
-
-
-def _is_traceable(state: State, seq: int, is_part: bool) -> bool:
-    effects = state.history[seq]
-    given = Counter(effects.undone) - Counter(at for at, units in effects.unmoved if units)
-    for other in {*effects.undone} & {*state.history}:
-        earlier, later, now = [
-            [units for at, units in left(state, other, until).items() if not at[1]]
-            for until in (seq - 1, seq, inf)
-        ]
-        is_exact = earlier == later or (later == now and not is_part)
-        if _is_mixed_reversal(state.history[other]) and not is_exact:
-            return False
-    return {*given} <= {*state.history} and not (given and is_part and _is_mixed_reversal(effects))
-
-
-def _is_mixed_reversal(effects: Effects) -> bool:
-    kinds = {each["kind"] for each in effects.entries} - {"already_counted"}
-    reversals = [seq for seq, units in effects.unmoved if units]
-    return "reverse" in kinds and (len(kinds) > 1 or len(reversals) > 1)
-
-
-def _given_back(state: State, seq: int, rest: Parts) -> dict[int, Parts]:
-    done = {at[0]: size - rest[at] for at, size in sizes(state, seq).items() if not at[1]}
-    is_whole = not any(rest[key, False] for key in done)
-    pools: dict[tuple[int, int], Counter[LevelKey]] = defaultdict(lambda: Counter(done))
-    by_sku = {key[0]: key for key in done}
-    result: dict[int, Parts] = {at: {} for at in state.history[seq].undone if at in state.history}
-    for other, shares in result.items():
-        later, moved, own = left(state, other, seq), parts(state, other), parts(state, seq)
-        depth = len({*state.history[other].undone} & {*state.history[seq].undone})
-        for part, earlier in (before := left(state, other, seq - 1)).items():
-            # A return may have put the goods at another location.
-            key = part[0] if part[0] in done else by_sku.get(part[0][0], part[0])
-            used, sign = abs(earlier - later[part]), 1 if earlier > later[part] else -1
-            twin, net = (part[0], not part[1]), own.get((key, False), 0)
-            has_twin = before.get(twin) != later.get(twin)
-            is_opposed = sign * moved[part] * net > 0 if net else has_twin
-            share = used if is_whole else 0 if is_opposed else min(used, pools[depth, sign][key])
-            pools[depth, sign][key] -= share
-            shares[part] = sign * share
-    return result

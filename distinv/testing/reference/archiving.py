@@ -11,30 +11,47 @@ from distinv.api.values import receipt_of
 from distinv.inventory.protocol.commands import Archive
 from distinv.model import Receipt
 from distinv.testing.reference.declarations import Definition, Draw
-from distinv.testing.reference.state import OPEN_STATES, Rejection, Row, State
+from distinv.testing.reference.rejections import Rejection
+from distinv.testing.reference.rows import Row
+from distinv.testing.reference.state import OPEN_STATES, State
 
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
     """Forget the history up to `seq` at once. The store's gradual removal must be invisible."""
     if seq <= state.archived_to:
         return
+    _check_may_archive(state, seq, fingerprint)
+    state.archived_to = seq
+    state.archived_to_us = state.history[seq].time_us
+    state.history = {kept: effects for kept, effects in state.history.items() if kept > seq}
+    for table in (state.reservations, state.counts):
+        for row in list(table.values()):
+            if _has_ended_by(row, seq):
+                del table[row["id"]]
+
+
+def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:
     if seq not in state.history or fingerprint != _fingerprint(state, seq):
-        raise Rejection("rejected")
+        raise Rejection("rejected")  # The caller has saved a different history.
+    # A retry is answered from the history, so commands stay as long as their idempotency keys.
     if state.history[seq].time_us + state.limits.keys_kept_us > state.time_us:
         raise Rejection("rejected")
-    if any(each <= seq for each in state.key_seqs):
+    if any(key_seq <= seq for key_seq in state.key_seqs):
         raise Rejection("rejected")
-    state.archived_to, state.archived_to_us = seq, state.history[seq].time_us
-    state.history = {each: effects for each, effects in state.history.items() if each > seq}
-    for table in (state.reservations, state.counts):
-        for number, row in list(table.items()):
-            # An expiry with this version happened after the command.
-            last = seq - (row["state"] == "expired")
-            if row["state"] not in OPEN_STATES and row["version"] <= last:
-                del table[number]
+
+
+def _has_ended_by(row: Row, seq: int) -> bool:
+    """Return whether a reservation or stocktake ended with the command at `seq`, or earlier."""
+    if row["state"] in OPEN_STATES:
+        return False
+    version: int = row["version"]
+    if row["state"] == "expired":
+        return version < seq  # An expiry has the seq of the command before it.
+    return version <= seq
 
 
 def _fingerprint(state: State, seq: int) -> int:
+    """Return the checksum by which a caller proves that it has read the command at `seq`."""
     effects = state.history[seq]
     names = ("sku", "location", "delta", "on_hand_after")
     moves = [[entry[name] for name in names] for entry in effects.entries]
@@ -45,9 +62,11 @@ def _draw(draw: Draw, state: State) -> Row:
     """Usually draw one of the newest commands that are old enough to be archived."""
     latest_us = state.time_us - state.limits.keys_kept_us
     old = [seq for seq, effects in state.history.items() if effects.time_us <= latest_us]
-    seq = draw.one(*draw.one(old[-3:], old[-3:], old, [*state.history]) or [1])
-    known = seq in state.history and draw.random.random() < 0.9
-    fingerprint = _fingerprint(state, seq) if known else 0
+    group = draw.one(old[-3:], old[-3:], old, list(state.history))
+    seq = draw.random.choice(group or [1])
+    fingerprint = 0
+    if seq in state.history and draw.random.random() < 0.9:
+        fingerprint = _fingerprint(state, seq)
     return {"seq": seq, "fingerprint": fingerprint, "step_lines": draw.one(1, 10, 1_000)}
 
 
@@ -55,4 +74,5 @@ ARCHIVE = Definition(archive, _draw)
 
 
 def archive_call(seq: int, fingerprint: int, step_lines: int) -> Call[Receipt]:
+    """Build the call that makes a real store do what `archive` does in the model."""
     return Call((Archive(seq, fingerprint, 0, step_lines),), None, receipt_of)

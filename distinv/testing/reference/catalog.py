@@ -7,14 +7,19 @@ from typing import Any
 
 from distinv.model import MAIN
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
-from distinv.testing.reference.state import Rejection, Row, State, check_version, find, matching
+from distinv.testing.reference.rejections import Rejection, check_version, find
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.state import FormerUnit, State, Unit
 from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
 """One UPC-A in three spellings, an EAN-13, and codes in which a leading zero matters."""
+_CODE_ATTRIBUTES = ("barcode", "ean", "gtin", "upc")
+"""The attributes whose values also count as barcodes, whatever the case of their names."""
 
 
 def _draw_item(draw: Draw, state: State) -> Row:
+    """Draw an item, preferably one without stock, which can be deleted or change its unit."""
     empty = [sku for sku in state.items if not _has_stock(state, sku=sku)]
     sku = draw.one(*empty, *empty, *draw.skus)
     version = state.items.get(sku, {}).get("version", 0)
@@ -39,21 +44,36 @@ def _draw_item_change(draw: Draw, state: State) -> Row:
 
 @command(_draw_item_change)
 def put_item(state: State, sku: str, if_version: int | None = None, **fields: Any) -> Row:
-    new = {"name": "", "unit": "each", "scale": 0, "attributes": {}, "discontinued": False}
-    new["barcodes"] = []
-    before: Row = state.items.get(sku, new)
+    """Create an item, or change the fields that are given and not None."""
+    defaults: Row = {
+        "name": "",
+        "unit": "each",
+        "scale": 0,
+        "attributes": {},
+        "discontinued": False,
+        "barcodes": [],
+    }
+    before = state.items.get(sku, defaults)
     check_version(before, if_version)
-    given = {name: fields[name] for name in new if fields.get(name) is not None}
+    given = {name: fields[name] for name in defaults if fields.get(name) is not None}
     after = {"sku": sku, **before, **given, "version": state.seq}
-    if sku in state.items and state.unit(sku) != (after["unit"], after["scale"]):
+    new_unit = Unit(after["unit"], after["scale"])
+    if sku in state.items and state.unit(sku) != new_unit:
         _retire_unit(state, sku)
-        if sku in state.reorder_points and state.protocol >= Since.UNITS:
-            if before["unit"] != after["unit"]:
-                raise Rejection("rejected")
-            point = state.reorder_points[sku]
-            state.reorder_points[sku] = point * 10 ** after["scale"] // 10 ** before["scale"]
+        _convert_reorder_point(state, sku, new_unit)
     state.items[sku] = after
     return state.report("items", after)
+
+
+def _convert_reorder_point(state: State, sku: str, new_unit: Unit) -> None:
+    """Keep the meaning of an item's reorder point when its unit is about to change."""
+    if sku not in state.reorder_points or state.protocol < Since.UNITS:
+        return
+    old_unit = state.unit(sku)
+    if old_unit.name != new_unit.name:
+        raise Rejection("rejected")  # Only a change of scale can be converted.
+    point = state.reorder_points[sku]
+    state.reorder_points[sku] = point * 10**new_unit.scale // 10**old_unit.scale
 
 
 @command(_draw_item, after="put_item")
@@ -68,13 +88,17 @@ def delete_item(state: State, sku: str, if_version: int | None = None) -> None:
 
 @command(lambda draw, state: {"name": draw.location(), "sellable": draw.one(None, True, False)})
 def put_location(state: State, name: str, sellable: bool | None = True) -> Row:
-    if sellable is not None or name not in state.locations:
-        row = {"name": name, "sellable": sellable is not False, "version": state.seq}
-        state.locations[name] = row
+    """Create or change a location. `sellable=None` leaves an existing location as it is."""
+    if sellable is None:
+        if name in state.locations:
+            return state.report("locations", state.locations[name])
+        sellable = True
+    state.locations[name] = {"name": name, "sellable": sellable, "version": state.seq}
     return state.report("locations", state.locations[name])
 
 
 def _draw_empty_location(draw: Draw, state: State) -> Row:
+    """Draw a location, preferably one without stock, which can be deleted."""
     empty = [name for name in state.locations if not _has_stock(state, location=name)]
     return {"name": draw.one(*empty, *empty, *dict.fromkeys(draw.locations))}
 
@@ -91,6 +115,7 @@ def delete_location(state: State, name: str) -> None:
 
 @command(lambda draw, state: {"sku": draw.sku(), "reorder_point": draw.one(None, 0, 2, 5)})
 def set_thresholds(state: State, sku: str, reorder_point: int | None) -> None:
+    """Set an item's reorder point. None removes it, and so ends the item's stock signals."""
     find(state.items, sku, "unknown_item")
     if reorder_point is None:
         state.reorder_points.pop(sku, None)
@@ -110,10 +135,15 @@ def _has_stock(state: State, **filters: str) -> bool:
 
 
 def _retire_unit(state: State, sku: str) -> None:
+    """End the use of an item's unit, which requires that no stock is measured in it.
+
+    The unit is remembered, so that old quantities are never read as if they were in a new unit.
+    """
     if _has_stock(state, sku=sku):
         raise Rejection("item_not_empty")
     if state.protocol >= Since.UNITS:
-        state.former_units[sku] = (*state.former_units.get(sku, ()), (state.seq, state.unit(sku)))
+        retired = FormerUnit(state.seq, state.unit(sku))
+        state.former_units[sku] = (*state.former_units.get(sku, ()), retired)
 
 
 # --- queries ----------------------------------------------------------------------------------
@@ -153,15 +183,25 @@ def get_reorder_point(state: State, sku: str) -> int | None:
 
 @query(lambda draw, state: {"code": draw.one(*_CODES)})
 def find_items(state: State, code: str) -> list[Row]:
-    return [row for row in list_items(state) if _code(code) in map(_code, _codes_of(row))]
+    """Return the items that have this barcode, in any of its spellings."""
+    return [item for item in list_items(state) if _normalized(code) in _codes_of(item)]
 
 
-def _codes_of(item: Row) -> list[str]:
-    names = ("barcode", "ean", "gtin", "upc")
-    values = [str(each) for name, each in item["attributes"].items() if name.lower() in names]
-    return [*item["barcodes"], *values, *[item["sku"]] * isinstance(_code(item["sku"]), int)]
+def _codes_of(item: Row) -> list[int | str]:
+    """Return the normalized codes by which a scanner can find an item."""
+    codes = [_normalized(barcode) for barcode in item["barcodes"]]
+    for name, value in item["attributes"].items():
+        if name.lower() in _CODE_ATTRIBUTES:
+            codes.append(_normalized(str(value)))
+    sku = _normalized(item["sku"])
+    if isinstance(sku, int):  # The SKU is itself a GTIN.
+        codes.append(sku)
+    return codes
 
 
-def _code(text: str) -> int | str:
+def _normalized(code: str) -> int | str:
     """Return a GTIN as a number, so that leading zeros do not matter, and other codes as text."""
-    return int(text) if re.fullmatch("[0-9]{8}|[0-9]{11,14}", text.strip()) else text.strip()
+    code = code.strip()
+    if re.fullmatch("[0-9]{8}|[0-9]{11,14}", code):
+        return int(code)
+    return code

@@ -1,167 +1,217 @@
-"""The rules that relate movements to physical counts, and counts to each other.
+"""Movements, and their relation to physical counts and to the lines of open stocktakes.
 
-A count sees every movement that happened before it, whenever that movement is booked. `shelf` has
-the rule that protocol 4 applies to counts and corrections.
+A count has *seen* every movement that happened before it, whenever that movement is entered. Such a
+movement must not change `on_hand` again. `shelf` has the rule for counts and corrections.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from math import inf
 
-from distinv.testing.reference.state import (
-    AppliedCounts,
-    Event,
-    Instant,
-    LevelKey,
-    Moment,
-    Quantities,
-    Row,
-    State,
-    matching,
-)
+from distinv.testing.reference.quantities import LevelKey, Quantities
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.state import NominalUnits, State
+from distinv.testing.reference.timeline import NOW, Event, Instant, Occurrence
 from distinv.wire.versions import Since
 
-NOW = Moment()
-"""The moment of a movement that happens as it is booked, and so precedes no count."""
-BEFORE_ALL = Moment(-1)
 _LATE_AFTER_US = 5 * 60 * 1_000_000
+"""A younger movement always changes `on_hand`, so that a slow clock cannot hide a sale."""
 
 
-def movement_moment(state: State) -> Moment:
-    """Return when the current operation's movements happened."""
-    at = state.about["occurred_at"]
-    if at is None or state.time_us - at < _LATE_AFTER_US or state.about["late"] == "apply":
+# --- when the current operation happened ------------------------------------------------------
+
+
+def _stated_time(state: State) -> int | None:
+    """Return the operation's `occurred_at`, unless `late="apply"` says that it happens now."""
+    if state.about["late"] == "apply":
+        return None
+    occurred_us: int | None = state.about["occurred_at"]
+    return occurred_us
+
+
+def movement_occurrence(state: State) -> Occurrence:
+    """Return when the current operation's movements happened, which is `NOW` unless it is late."""
+    occurred_us = _stated_time(state)
+    if occurred_us is None or state.time_us - occurred_us < _LATE_AFTER_US:
         return NOW
-    return Moment(time_us=at)
+    return Occurrence(time_us=occurred_us)
 
 
 def movement_instant(state: State) -> Instant:
-    at = state.about["occurred_at"]
-    if at is None or at >= state.time_us or state.about["late"] == "apply":
+    """Return the instant of the current operation's movements, for the history of their levels.
+
+    A movement that is too young to be late keeps its stated time here, because a count that is
+    entered afterwards may be dated between that time and now.
+    """
+    occurred_us = _stated_time(state)
+    if occurred_us is None or occurred_us >= state.time_us:
         return state.instant()
-    return state.instant()._replace(time_us=at, is_late=movement_moment(state) != NOW)
+    is_late = movement_occurrence(state) != NOW
+    return Instant(occurred_us, state.seq, state.step, is_late)
 
 
-def count_moment(state: State) -> Moment:
-    """Return when the current operation's count happened. Older protocols do not record this."""
+def count_occurrence(state: State) -> Occurrence:
+    """Return when the current operation's count happened."""
     if state.protocol < Since.ORDERS:
-        return Moment(0, float("-inf"))
-    at = state.about["occurred_at"]
-    if state.protocol >= Since.ONE_COUNT_RULE and state.about["late"] == "apply":
-        at = None
-    step = len(state.effects.operations) if state.protocol >= Since.ONE_COUNT_RULE else 0
-    return Moment(state.seq, state.time_us if at is None else min(at, state.time_us), step=step)
+        return Occurrence(seq=0, time_us=-inf)  # These protocols did not date their counts.
+    if state.protocol < Since.ONE_COUNT_RULE:
+        occurred_us = state.about["occurred_at"]  # Protocol 3 ignored `late` for counts.
+        step = 0
+    else:
+        occurred_us = _stated_time(state)
+        step = state.step
+    if occurred_us is None or occurred_us > state.time_us:  # A count cannot lie in the future.
+        occurred_us = state.time_us
+    return Occurrence(state.seq, occurred_us, step=step)
+
+
+# --- counts -----------------------------------------------------------------------------------
 
 
 def note_count(state: State, key: LevelKey) -> None:
-    """Record that the current operation counts a level."""
+    """Record that the current operation counts a level, to order it within its command."""
     steps = state.count_steps.get((key, state.seq), [])
-    state.count_steps[key, state.seq] = [*steps, len(state.effects.operations)]
+    state.count_steps[key, state.seq] = [*steps, state.step]
 
 
-def is_counted(state: State, key: LevelKey, moment: Moment) -> bool:
+def note_applied(state: State, keys: list[LevelKey]) -> None:
+    """Record that the current operation applies counts, so that a reversal can withdraw them."""
+    state.effects.counted.update(keys)
+    state.effects.nominal.append(NominalUnits(None, dict.fromkeys(keys, 1)))
+
+
+def is_counted(state: State, key: LevelKey, movement: Occurrence) -> bool:
     """Return whether an applied count has seen a movement."""
     counts = state.applied_counts.get(key, ())
-    if moment.is_variance:
-        return any(moment.seq < applied_seq for applied_seq, _ in counts)
-    return moment != NOW and any(moment.precedes(count) for _, count in counts)
+    if movement.is_variance:
+        # A stocktake's variance is replaced by any count that is applied after it.
+        return any(movement.seq < count.applied_seq for count in counts)
+    if movement == NOW:
+        return False
+    return any(movement.precedes(count.occurrence) for count in counts)
 
 
-def uncounted(
-    state: State, wanted: Quantities, moments: Mapping[LevelKey, Moment] | None = None
-) -> Quantities:
-    """Return the quantities that will change `on_hand`, and so must be in stock."""
-    moments = moments or dict.fromkeys(wanted, movement_moment(state))
-    return {key: each for key, each in wanted.items() if not is_counted(state, key, moments[key])}
+# --- movements --------------------------------------------------------------------------------
 
 
-def book(
-    state: State, deltas: Quantities, moments: Mapping[LevelKey, Moment] | None = None
-) -> None:
-    """Book movements, which by default happened at the time that the operation states."""
-    stated = movement_moment(state)
-    when = moments or dict.fromkeys(deltas, stated)
-    moving = uncounted(state, deltas, when)
-    for key in () if moments else deltas:
-        state.remember(key, Event(deltas[key], (movement_instant(state),)))
-    move(state, deltas, moving)
-    state.effects.moments |= dict.fromkeys(deltas, Moment(state.seq, stated.time_us))
+def uncounted(state: State, wanted: Quantities) -> Quantities:
+    """Return the current operation's quantities that no count has seen.
 
-    def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
-        is_seen = key in moving and when[key].precedes(counted)
-        return expecting(line, moving[key]) if is_seen else line
-
-    revise_open_lines(state, revise)
-
-
-def move(state: State, deltas: Quantities, actual: Quantities) -> None:
-    """Enter `deltas` in the ledger, with corrections so that the stock changes by `actual`."""
-    corrections = {key: actual.get(key, 0) - each for key, each in deltas.items()}
-    about = {"kind": "already_counted", "reason": "count", "note": None}
-    # Units are added first, so that no ledger entry shows a negative stock.
-    state.move({key: each for key, each in corrections.items() if each > 0}, **about)
-    state.move(deltas)
-    state.move({key: each for key, each in corrections.items() if each < 0}, **about)
-
-
-def add_count(state: State, key: LevelKey, moment: Moment) -> None:
-    """Record that a physical count has been applied to a level."""
-    if moment.seq:
-        state.applied_counts[key] = (*state.applied_counts.get(key, ()), (state.seq, moment))
-
-
-def withdraw_count(state: State, key: LevelKey, seq: int) -> None:
-    """Fall back to the earlier counts if the reversed command at `seq` was a level's last count.
-
-    This works only once in a row. The earlier counts merge into one, and are withdrawn together.
+    Only these change `on_hand`, and so only these must be in stock.
     """
-    counts = state.applied_counts.get(key, ())
-    if counts and counts[-1][0] == seq:
-        state.applied_counts[key] = without_last(counts)
+    return uncounted_at(state, wanted, dict.fromkeys(wanted, movement_occurrence(state)))
 
 
-def without_last(counts: AppliedCounts) -> AppliedCounts:
-    earlier = [each for each in counts if each[0] != counts[-1][0]]
-    return tuple((earlier[-1][0], moment) for _, moment in earlier)
+def uncounted_at(
+    state: State, wanted: Quantities, occurrences: Mapping[LevelKey, Occurrence]
+) -> Quantities:
+    """Return the quantities that no count has seen, given when each of them moved."""
+    return {
+        key: quantity
+        for key, quantity in wanted.items()
+        if not is_counted(state, key, occurrences[key])
+    }
+
+
+def book(state: State, deltas: Quantities) -> None:
+    """Book movements that happened at the time that the current operation states."""
+    for key, delta in deltas.items():
+        state.remember(key, Event(delta, (movement_instant(state),)))
+    book_at(state, deltas, dict.fromkeys(deltas, movement_occurrence(state)))
+
+
+def book_at(state: State, deltas: Quantities, occurrences: Mapping[LevelKey, Occurrence]) -> None:
+    """Book movements at given times. The caller has added their events to the history."""
+    actual = uncounted_at(state, deltas, occurrences)
+    enter_in_ledger(state, deltas, actual)
+    stated = movement_occurrence(state)
+    for key in deltas:
+        state.effects.occurrences[key] = Occurrence(state.seq, stated.time_us)
+
+    def expect_movement(key: LevelKey, line: Row, counted: Occurrence) -> Row:
+        # A movement from before an open line was counted explains a part of its variance.
+        if key in actual and occurrences[key].precedes(counted):
+            return expecting(line, actual[key])
+        return line
+
+    revise_open_lines(state, expect_movement)
+
+
+def enter_in_ledger(state: State, deltas: Quantities, actual: Quantities) -> None:
+    """Enter `deltas` in the ledger, but change the stock only by `actual`.
+
+    An `already_counted` entry makes up the difference at each level.
+    """
+    additions: Quantities = {}
+    removals: Quantities = {}
+    for key, delta in deltas.items():
+        difference = actual.get(key, 0) - delta
+        if difference > 0:
+            additions[key] = difference
+        elif difference < 0:
+            removals[key] = difference
+    # Units are added first, so that no ledger entry shows a negative stock.
+    state.move(additions, kind="already_counted", reason="count", note=None)
+    state.move(deltas)
+    state.move(removals, kind="already_counted", reason="count", note=None)
 
 
 # --- lines of open stocktakes -----------------------------------------------------------------
 
 
 def count_line(sku: str, counted: int, expected: int) -> Row:
-    row = {"sku": sku, "counted": counted, "expected": expected}
-    return row | {"variance": counted - expected, "superseded": False}
+    return {
+        "sku": sku,
+        "counted": counted,
+        "expected": expected,
+        "variance": counted - expected,
+        "superseded": False,
+    }
 
 
 def expecting(line: Row, more: int) -> Row:
+    """Return a line that expects `more` additional units, and so has a smaller variance."""
     return count_line(line["sku"], line["counted"], line["expected"] + more)
 
 
 def superseded(line: Row) -> Row:
+    """Return a line that will change nothing, because a newer figure has replaced it."""
     return line | {"superseded": True}
 
 
 def revise_open_lines(
-    state: State, revise: Callable[[LevelKey, Row, Moment], Row], superseded: bool | None = False
+    state: State,
+    revise: Callable[[LevelKey, Row, Occurrence], Row],
+    *,
+    with_superseded: bool = False,
 ) -> None:
-    """Pass each matching open line through `revise`, with its level and moment."""
+    """Replace each line of the open stocktakes by `revise(level, line, when it was counted)`."""
     if state.protocol < Since.ORDERS:
-        return
-    for row in state.open_rows("counts"):
-        revised = [
-            revise((line["sku"], row["location"]), line, state.counted_at[row["id"], line["sku"]])
-            for line in matching(row["lines"], superseded=superseded)
-        ]
-        if changed := [line for line in revised if line not in row["lines"]]:
-            put_lines(state, row, changed)
+        return  # These protocols never changed a line after it was recorded.
+    for stocktake in state.open_rows("counts"):
+        lines = stocktake["lines"]
+        if not with_superseded:
+            lines = matching(lines, superseded=False)
+        changed = []
+        for line in lines:
+            key = line["sku"], stocktake["location"]
+            recording = state.recordings[stocktake["id"], line["sku"]]
+            revised = revise(key, line, recording.occurrence)
+            if revised != line:
+                changed.append(revised)
+        if changed:
+            put_lines(state, stocktake, changed)
 
 
-def put_lines(state: State, count: Row, lines: list[Row]) -> None:
-    """Add lines to a stocktake, or replace them."""
-    by_sku = {line["sku"]: line for line in count["lines"] + lines}
-    put_count(state, count | {"lines": [by_sku[sku] for sku in sorted(by_sku)]}, lines)
+def put_lines(state: State, stocktake: Row, lines: list[Row]) -> None:
+    """Add lines to a stocktake, or replace them. Its lines stay sorted by SKU."""
+    by_sku = {line["sku"]: line for line in stocktake["lines"] + lines}
+    all_lines = [by_sku[sku] for sku in sorted(by_sku)]
+    put_count(state, stocktake | {"lines": all_lines}, reported=lines)
 
 
-def put_count(state: State, row: Row, reported: list[Row]) -> Row:
+def put_count(state: State, stocktake: Row, reported: list[Row]) -> Row:
     """Store a stocktake and notify watches, which see only the lines in `reported`."""
-    return state.report("counts", state.put("counts", row) | {"lines": reported})
+    stored = state.put("counts", stocktake)
+    return state.report("counts", stored | {"lines": reported})

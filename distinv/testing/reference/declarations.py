@@ -10,9 +10,14 @@ from typing import Any, TypeAlias, TypeVar
 from attrs import Factory, frozen
 
 from distinv.model import EPOCH, MAIN, Line
-from distinv.testing.reference.state import OPEN_STATES, Quantities, Row, State
+from distinv.testing.reference.quantities import Quantities
+from distinv.testing.reference.rows import Row
+from distinv.testing.reference.state import OPEN_STATES, State
 
 T = TypeVar("T")
+
+Operation: TypeAlias = tuple[str, Row]
+"""The name of a command, and its keyword arguments."""
 
 _DAYS = [datetime(2020, 1, day, tzinfo=UTC) for day in (1, 2, 3)]
 """Dates for both movements and counts, so that either can come first even in a run of seconds."""
@@ -22,7 +27,10 @@ _AGES_S = (-3_600, 1, 299, 300, 301, 3_600)
 
 @frozen
 class Draw:
-    """A source of random arguments. A name that is listed twice is drawn twice as often."""
+    """A source of random arguments. A choice that is listed twice is drawn twice as often.
+
+    A seed must reproduce its run, so a refactoring must keep the number and order of the draws.
+    """
 
     random: Random
     skus: Sequence[str] = ("A", "A", "B", "B", "C")
@@ -30,9 +38,7 @@ class Draw:
     ttls: Sequence[float] = (1, 3, 5, 60, 60, 60)
 
     def arguments(self, name: str, state: State) -> Row:
-        """Generate random arguments for a command or query, so that it is likely to succeed in
-        `state`.
-        """
+        """Draw arguments with which a command or query is likely to succeed in `state`."""
         if name in QUERIES:
             return QUERIES[name].draw(self, state)
         options: Row = {}
@@ -47,6 +53,7 @@ class Draw:
         return options | COMMANDS[name].draw(self, state)
 
     def one(self, *choices: T) -> T:
+        """Draw one of the choices."""
         return self.random.choice(choices)
 
     def sku(self) -> str:
@@ -70,48 +77,54 @@ class Draw:
 
     def point(self, state: State) -> int | datetime | None:
         """Draw a seq or a time in the history or just outside it, or None for the present."""
-        seq, time_us = self.one(*[(each.seq, each.time_us) for each in state.past] or [(0, 0)])
-        time = EPOCH + timedelta(microseconds=max(0, time_us - self.one(0, 0, 1)))
-        return self.one(None, None, seq, seq + 1, time)
+        points = [(past.seq, past.time_us) for past in state.past]
+        seq, time_us = self.random.choice(points or [(0, 0)])
+        time_us = max(0, time_us - self.one(0, 0, 1))
+        return self.one(None, None, seq, seq + 1, EPOCH + timedelta(microseconds=time_us))
 
     def prefix(self) -> Row:
+        """Draw the `prefix` argument of a listing."""
         return {"prefix": self.one("", "", self.sku()[:1])}
 
     def search(self) -> Row:
+        """Draw the filters and the order of a search in the ledger or the reservations."""
         sku = self.one(None, self.sku())
         return {"sku": sku, "reference": self.reference(), "newest_first": self.one(False, True)}
 
     def order(self) -> Row:
+        """Draw the `lines` and the default `location` of an order."""
         return {"lines": self.lines(located=True), "location": self.location()}
 
     def part(self, whole: Quantities) -> list[Line]:
         """Draw lines that are usually a part of `whole`, and sometimes all of it or more."""
-        keys = [key for key in whole if self.one(True, True, False)] or [*whole][:1]
-        lines = [
-            Line(sku, self.one(1, 1, 2, abs(whole[sku, name])), self.one(None, None, name))
-            for sku, name in keys
-        ]
-        return lines if lines and self.random.random() < 0.9 else lines + self.lines(located=True)
+        keys = [key for key in whole if self.one(True, True, False)]
+        if not keys:
+            keys = list(whole)[:1]
+        lines = []
+        for sku, location in keys:
+            quantity = self.one(1, 1, 2, abs(whole[sku, location]))
+            lines.append(Line(sku, quantity, self.one(None, None, location)))
+        if lines and self.random.random() < 0.9:
+            return lines
+        return lines + self.lines(located=True)
 
     def lines(self, quantities: Sequence[int] = (1, 2, 3), *, located: bool = False) -> list[Line]:
-        """Generate a few random order lines. If `located` is true, some lines name their own
-        location.
-        """
-        return [
-            Line(
-                self.sku(),
-                self.one(*quantities),
-                self.one(None, self.location()) if located else None,
-            )
-            for _ in range(self.one(1, 1, 2, 3))
-        ]
+        """Draw a few order lines. If `located` is true, some of them name their own location."""
+        lines = []
+        for _ in range(self.one(1, 1, 2, 3)):
+            sku = self.sku()
+            quantity = self.one(*quantities)
+            location = self.one(None, self.location()) if located else None
+            lines.append(Line(sku, quantity, location))
+        return lines
 
     def id(self, table: Mapping[int, Row]) -> int:
         """Draw the id of a reservation or stocktake, usually one that is open."""
-        ids = [*table]
-        live = [each for each in ids if table[each]["state"] in OPEN_STATES]
-        others = [*ids, max(ids, default=0) + 1]
-        return self.one(*self.one(live, live, live, others) or others)
+        open_ids = [row_id for row_id, row in table.items() if row["state"] in OPEN_STATES]
+        unused_id = max(table, default=0) + 1
+        any_ids = [*table, unused_id]
+        group = self.one(open_ids, open_ids, open_ids, any_ids)
+        return self.random.choice(group or any_ids)
 
 
 Drawer: TypeAlias = Callable[[Draw, State], Row]
@@ -131,10 +144,20 @@ class Definition:
     implied: Row = Factory(dict)
     """Default options, if this command is a shorthand for another command."""
     is_sale: bool = False
+    """Whether the command ships goods, which a customer can then return."""
 
 
 COMMANDS: dict[str, Definition] = {}
 QUERIES: dict[str, Definition] = {}
+
+
+def is_movement_kind(kind: str) -> bool:
+    """Return whether operations of this kind change `on_hand`, and so appear in the ledger."""
+    return kind in COMMANDS and COMMANDS[kind].reason != ""
+
+
+def is_sale_kind(kind: str) -> bool:
+    return kind in COMMANDS and COMMANDS[kind].is_sale
 
 
 def command(

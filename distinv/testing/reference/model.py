@@ -1,33 +1,32 @@
-"""The generic part of the reference model: atomicity, idempotency keys, time and watches.
+"""The generic part of the reference model: atomicity, idempotency keys and time.
 
-`build` and `plain` convert between the model's values and distinv's own types.
+`build`, `plain` and `all_pages` from `conversion` are offered here too, because every comparison
+with the model needs them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime, timedelta
-from functools import cache
+from collections.abc import Callable, Sequence
 from inspect import signature
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
-import attrs
 from attrs import Factory, frozen
 
-from distinv import calls
 from distinv.config import Limits
-from distinv.errors import DistinvError
-from distinv.inventory.protocol.commands import parse_session_key
-from distinv.model import EPOCH, Line
-from distinv.testing.reference.archiving import ARCHIVE, archive_call
-from distinv.testing.reference.declarations import Definition
+from distinv.model import Line
+from distinv.testing.reference import watches
+from distinv.testing.reference.archiving import ARCHIVE
+from distinv.testing.reference.conversion import all_pages, build, plain
+from distinv.testing.reference.declarations import Definition, Operation
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
+from distinv.testing.reference.quantities import NO_LOCATION, sums
+from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reservations import end, ready_backorders
-from distinv.testing.reference.state import PastLevels, Rejection, Row, State, matching, sums
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.state import PastLevels, State
 from distinv.wire.versions import NEWEST_PROTOCOL
 
-Operation: TypeAlias = tuple[str, Row]
-"""The name of a command, and its keyword arguments."""
+__all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
 
 OPENING: Sequence[Operation] = (
     *[("put_item", {"sku": sku}) for sku in "ABC"],
@@ -63,6 +62,18 @@ class Result:
         return bool(self.receipt.get("replayed"))
 
 
+class _KeyUse(NamedTuple):
+    """The accepted command that used an idempotency key."""
+
+    payload: list[Row]
+    time_us: int
+    result: Result
+
+    @property
+    def seq(self) -> int:
+        return int(self.result.receipt["seq"])
+
+
 class ReferenceModel:
     """Executes commands in order, and predicts the result of every command and query."""
 
@@ -72,10 +83,8 @@ class ReferenceModel:
         """All changes that a watch should report, without their resume tokens."""
         self._ready: list[int] = []
         """The ids of the backorders that were ready when the signals were last reported."""
-        self._keys: dict[str, tuple[object, int, Result]] = {}
-        """Maps each idempotency key to the payload, time and result of the command that used the
-        key.
-        """
+        self._keys: dict[str, _KeyUse] = {}
+        """The idempotency keys that have not expired."""
 
     def query(self, name: str, /, **arguments: Any) -> Any:
         """Return the result of a query, or its error code as `{"code": ...}`."""
@@ -90,42 +99,39 @@ class ReferenceModel:
         self, operations: Sequence[Operation], key: str | None = None, actor: str = "till"
     ) -> Result:
         """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
-        payload = key and [_payload(*operation) for operation in operations]
-        if key in self._keys and self._keys[key][0] == payload:
-            return self._replay(self._keys[key][2], operations[-1])
-        state = self.state.copy()
-        self.state.seq = state.seq = max(state.seq, state.last_ids.get("seq", 0)) + 1
-        state.actor, effects = actor, state.effects
-        effects.time_us = state.time_us
-        if operations[0][0] == "archive":
-            state.key_seqs = [use[2].receipt["seq"] for use in self._keys.values()]
+        if key in self._keys and self._keys[key].payload == _payload(operations):
+            return self._replay(self._keys[key].result, operations[-1])
+        state = self._begin_command(operations, actor)
         try:
             self._check_key(key)
             value = _run(state, operations)
         except Rejection as rejection:
-            index = max(0, len(effects.operations) - 1)
-            error = rejection.error | {"seq": state.seq, "operation": index}
+            failed_index = max(0, len(state.effects.operations) - 1)
+            error = rejection.error | {"seq": state.seq, "operation": failed_index}
             return Result(error, error)
-        self.state, state.history[state.seq] = state, effects
+        state.history[state.seq] = state.effects
+        self.state = state
         self._report_change()
         self._report_signals()
-        receipt = {
-            "seq": state.seq,
-            "at": state.time_us,
-            "levels": [state.levels[each] for each in effects.moved],
-            "idempotency_key": key,
-            "replayed": False,
-            "reservations": [row for table, row in effects.subjects if table == "reservations"],
-            "already_counted": [
-                {"sku": entry["sku"], "quantity": -entry["delta"], "location": entry["location"]}
-                for entry in matching(effects.entries, kind="already_counted")
-            ],
-            "superseded": effects.superseded,
-        }
-        result = Result(receipt, receipt if value is None else value, effects.subjects)
+        receipt = _receipt(state, key)
+        if value is None:
+            value = receipt
+        result = Result(receipt, value, state.effects.subjects)
         if key is not None:
-            self._keys[key] = payload, state.time_us, result
+            self._keys[key] = _KeyUse(_payload(operations), state.time_us, result)
         return result
+
+    def _begin_command(self, operations: Sequence[Operation], actor: str) -> State:
+        """Use up the next seq, and return a copy of the state that a rejection can discard."""
+        last_seq = max(self.state.seq, self.state.last_ids.get("seq", 0))
+        self.state.seq = last_seq + 1
+        state = self.state.copy()
+        state.actor = actor
+        state.effects.time_us = state.time_us
+        first_name, _ = operations[0]
+        if first_name == "archive":  # No other command needs to know the keys.
+            state.key_seqs = [use.seq for use in self._keys.values()]
+        return state
 
     def skip(self, **last_ids: int) -> None:
         """Advance the counters for seqs, reservation ids or stocktake ids.
@@ -135,11 +141,12 @@ class ReferenceModel:
         self.state.last_ids |= last_ids
 
     def _check_key(self, key: str | None) -> None:
+        """Reject a key that another command has used, or for which there is no room."""
+        if key is None:
+            return
         if key in self._keys:
-            raise Rejection(
-                "idempotency_key_reused", original_seq=self._keys[key][2].receipt["seq"]
-            )
-        if key is not None and len(self._keys) >= self.state.limits.keys_max:
+            raise Rejection("idempotency_key_reused", original_seq=self._keys[key].seq)
+        if len(self._keys) >= self.state.limits.keys_max:
             raise Rejection("too_many_keys")
 
     def _replay(self, first: Result, last: Operation) -> Result:
@@ -149,11 +156,15 @@ class ReferenceModel:
         The exception is a partial shipment, whose version identifies it for `reverse`.
         """
         receipt = first.receipt | {"replayed": True}
-        value = receipt if first.value is first.receipt else first.value
-        is_shipment = last[0] == "fulfill" and last[1].get("lines") is not None
+        if first.value is first.receipt:
+            return Result(receipt, receipt, first.subjects)
+        name, arguments = last
+        if name == "fulfill" and arguments.get("lines") is not None:
+            return Result(receipt, first.value, first.subjects)
+        value = first.value
         for table, row in first.subjects:
-            if row is first.value and "id" in row and not is_shipment:
-                value = getattr(self.state, table).get(row["id"], row)
+            if row is first.value and table in ("reservations", "counts"):
+                value = self.state.table(table).get(row["id"], row)
         return Result(receipt, value, first.subjects)
 
     def example(
@@ -176,6 +187,7 @@ class ReferenceModel:
         raise AssertionError(f"cannot generate a {name} command that the reference model accepts")
 
     def _accepts(self, operation: Operation) -> bool:
+        """Return whether an operation would succeed, without executing it."""
         try:
             _run(self.state.copy(), [operation])
         except Rejection:
@@ -190,7 +202,7 @@ class ReferenceModel:
             self._start_clock(time_us)
         self.state.time_us = time_us
         oldest_us = time_us - self.state.limits.keys_kept_us
-        self._keys = {key: use for key, use in self._keys.items() if use[1] > oldest_us}
+        self._keys = {key: use for key, use in self._keys.items() if use.time_us > oldest_us}
         due = [row for row in self.state.held() if row["expires_at"] <= time_us]
         for row in due[:expire_at_most]:
             self.state = self.state.copy()
@@ -207,67 +219,54 @@ class ReferenceModel:
 
         Existing idempotency keys and reservations are treated as if they were created at that time.
         """
-        self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
+        self._keys = {key: use._replace(time_us=time_us) for key, use in self._keys.items()}
         for row in self.state.open_rows("reservations"):
-            expires_at = row["expires_at"] and row["expires_at"] + time_us
-            later = {"created_at": time_us, "expires_at": expires_at}
-            self.state.reservations[row["id"]] = row | later
+            shifted = row | {"created_at": time_us}
+            if row["expires_at"]:
+                shifted["expires_at"] = row["expires_at"] + time_us
+            self.state.reservations[row["id"]] = shifted
 
     # --- watches ------------------------------------------------------------------------------
 
     def _report_change(self) -> None:
-        """Report the effects of all operations of a command as a single change."""
-        effects = self.state.effects
-        operations = dict(enumerate(effects.operations))
-        if any(each["kind"] == "apply_count" for each in effects.operations):
-            operations = {at: each for at, each in operations.items() if each["kind"] != "release"}
-        moving = [each for at, each in operations.items() if at in effects.touched_by]
-        moving += effects.implied
-        rows = {key: self.state.levels[key] for key in effects.moved}
-        is_expiry = effects.operations[0]["kind"] == "expire"
-        when = self.state.seq, is_expiry, self.state.time_us, self.state.protocol
-        self.state.past.append(PastLevels(*when, rows))
-        lines = [rows[key] | {"delta": delta} for key, delta in effects.moved.items()]
-        for line in lines:
-            del line["version"]
-        self._report(
-            _shared([*operations.values()], "kind", "execute"),
-            [row for _, row in effects.subjects],
-            reason=_shared(moving or [*operations.values()], "reason", ""),
-            reference=_shared(moving or [*operations.values()], "reference", None),
-            lines=lines,
-            entries=effects.entries,
-        )
+        """Report the last command or expiry to watches, and keep its levels for past queries."""
+        state = self.state
+        rows = {key: state.levels[key] for key in state.effects.moved}
+        is_expiry = state.effects.has_operation("expire")
+        state.past.append(PastLevels(state.seq, is_expiry, state.time_us, state.protocol, rows))
+        self.changes.append(watches.change_of(state))
 
     def _report_signals(self) -> None:
         """Report when an item runs low, runs out or is restocked, and when a backorder is ready."""
         state = self.state
-        for sku in sorted(state.reorder_points):
-            row = state.threshold(sku)
-            was_low, was_out = state.signals.get(sku, (False, False))
-            low, out = row["available"] <= row["reorder_point"], row["available"] <= 0
-            state.signals[sku] = low, out
-            for kind, raised in (
-                ("low_stock", low and not was_low),
-                ("out_of_stock", out and not was_out),
-                ("back_in_stock", was_out and not out),
-            ):
-                if raised:
-                    self._report(kind, [row], reason="", reference=None, lines=[], entries=[])
-        was_ready, self._ready = self._ready, ready_backorders(state)
-        for number in self._ready:
-            if number not in was_ready or number in state.effects.requeued:
-                row = state.reservations[number]
-                about = {"reason": "", "reference": row["reference"]}
-                self._report("backorder_ready", [row], **about, lines=[], entries=[])
-
-    def _report(self, kind: str, subjects: list[Row], **fields: Any) -> None:
-        when = {"seq": self.state.seq, "at": self.state.time_us}
-        self.changes.append({**when, "kind": kind, "subjects": subjects, **fields})
+        self.changes += watches.raise_stock_signals(state)
+        ready_before = self._ready
+        self._ready = ready_backorders(state)
+        for backorder in self._ready:
+            # A backorder whose quantities have changed is reported again.
+            if backorder not in ready_before or backorder in state.effects.requeued:
+                row = state.reservations[backorder]
+                self.changes.append(watches.signal(state, "backorder_ready", row, row["reference"]))
 
 
-def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
-    return rows[0][name] if all(row[name] == rows[0][name] for row in rows) else otherwise
+def _receipt(state: State, key: str | None) -> Row:
+    """Return the receipt of the command that has just been accepted."""
+    effects = state.effects
+    # An `already_counted` entry cancels a movement, and the receipt lists that movement.
+    already_counted = [
+        {"sku": entry["sku"], "quantity": -entry["delta"], "location": entry["location"]}
+        for entry in matching(effects.entries, kind="already_counted")
+    ]
+    return {
+        "seq": state.seq,
+        "at": state.time_us,
+        "levels": [state.levels[level_key] for level_key in effects.moved],
+        "idempotency_key": key,
+        "replayed": False,
+        "reservations": [row for table, row in effects.subjects if table == "reservations"],
+        "already_counted": already_counted,
+        "superseded": effects.superseded,
+    }
 
 
 def _definition(name: str) -> Definition:
@@ -280,9 +279,12 @@ def _split(name: str, arguments: Row) -> tuple[Row, Row]:
     The command's kind is added to the shared options.
     """
     definition = _definition(name)
-    options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
-    own = {each: value for each, value in arguments.items() if each not in OPTIONS}
-    return options | {"kind": definition.run.__name__}, own
+    about: Row = {}
+    for option in OPTIONS:
+        about[option] = arguments.get(option) or definition.implied.get(option)
+    about["kind"] = definition.run.__name__
+    own = {argument: value for argument, value in arguments.items() if argument not in OPTIONS}
+    return about, own
 
 
 def _run(state: State, operations: Sequence[Operation]) -> Any:
@@ -291,79 +293,33 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
     for name, arguments in operations:
         about, own = _split(name, arguments)
         state.effects.given_reasons.append(about["reason"])
-        about["reason"] = about["reason"] or _definition(name).reason
+        if not about["reason"]:
+            about["reason"] = _definition(name).reason
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)
         value = _definition(name).run(state, **own)
     return value
 
 
-def _payload(name: str, arguments: Row) -> Row:
-    """Return the parts of a command that a retry must not change.
+def _payload(operations: Sequence[Operation]) -> list[Row]:
+    """Return the parts of a command that a retry must not change."""
+    return [_normalized(name, arguments) for name, arguments in operations]
 
-    The note and the timing are left out, and the order lines are normalized.
+
+def _normalized(name: str, arguments: Row) -> Row:
+    """Return an operation's arguments in a form that is equal for all ways of writing them.
+
+    Defaults are filled in, lines are summed by level, and the note and the timing are left out.
     """
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)
     bound.apply_defaults()
     payload: Row = bound.arguments | about | {"note": None, "occurred_at": None, "late": None}
-    if payload.get("lines") is not None:
-        has_default = name != "reverse" and payload.get("locations") is None
-        location = payload.pop("location", "") if has_default else ""
-        payload["lines"] = sums(payload["lines"], location)
+    if payload.get("lines") is None:
+        return payload
+    if name == "reverse" or payload.get("locations") is not None:
+        default_location = NO_LOCATION  # Here, `location` is not the default for the lines.
+    else:
+        default_location = payload.pop("location", NO_LOCATION)
+    payload["lines"] = sums(payload["lines"], default_location)
     return payload
-
-
-# --- conversion to and from distinv's types ---------------------------------------------------
-
-
-def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call[Any]:
-    """Build the `Call` for a single operation, or an `execute` call for several."""
-    if len(operations) > 1:
-        return calls.execute([build([each]) for each in operations], idempotency_key=key)
-    ((name, arguments),) = operations
-    if name == "archive":
-        return archive_call(**arguments)
-    call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
-    return call
-
-
-def plain(value: Any) -> Any:
-    """Convert a distinv value or error to the model's dictionaries and lists."""
-    kind: type = type(value)
-    if kind is int or value is None:
-        return value
-    if kind is str:  # The model cannot predict the implicit key of a command sent without one.
-        return None if ":" in value and parse_session_key(value) else value
-    if kind is tuple or kind is list:
-        return [plain(each) for each in value]
-    if names := _fields(kind):
-        return {name: plain(getattr(value, name)) for name in names}
-    if isinstance(value, DistinvError):
-        # The model predicts neither the message nor the reason from which it is formatted.
-        details = {name: each for name, each in vars(value).items() if name.lstrip("_") != "reason"}
-        return {"code": value.code, **plain(details)}
-    if isinstance(value, Mapping):
-        return {name: plain(each) for name, each in value.items()}
-    if isinstance(value, datetime):
-        return (value - EPOCH) // timedelta(microseconds=1)
-    return value
-
-
-@cache
-def _fields(kind: type) -> list[str]:
-    """Return the attributes of a value class that the model predicts."""
-    fields = attrs.fields(kind) if attrs.has(kind) else ()
-    return [each.name for each in fields if each.eq and each.name != "token"]
-
-
-def all_pages(page: Callable[..., Any], /, **arguments: Any) -> list[Row]:
-    """Call a paged query until the last page, and return all rows."""
-    rows, after = [], None
-    for _ in range(1_000):
-        result = page(after=after, **arguments)
-        rows += plain(result.items)
-        after = result.next
-        if after is None:
-            return rows
-    raise AssertionError("the query returned more than 1,000 pages")

@@ -14,6 +14,7 @@ from distinv.testing.reference import (  # noqa: F401 (they fill COMMANDS and QU
     stocktakes,
 )
 from distinv.testing.reference.declarations import COMMANDS, QUERIES, Draw
-from distinv.testing.reference.state import LevelKey, Row
+from distinv.testing.reference.quantities import LevelKey
+from distinv.testing.reference.rows import Row
 
 __all__ = ["COMMANDS", "QUERIES", "Draw", "LevelKey", "Row"]

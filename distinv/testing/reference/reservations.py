@@ -1,4 +1,8 @@
-"""Reservations and backorders in the reference model."""
+"""Reservations and backorders in the reference model.
+
+An open reservation is *held* until a deadline, *committed* without one, or *waiting* for its goods
+as a backorder. Its `lines` are the open units, and `fulfilled` the units that have been shipped.
+"""
 
 from __future__ import annotations
 
@@ -9,25 +13,28 @@ from typing import Any
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import book, uncounted
 from distinv.testing.reference.declarations import Draw, command, query
-from distinv.testing.reference.sourcing import allocate, draw_sourced_order
-from distinv.testing.reference.state import (
+from distinv.testing.reference.quantities import (
+    NO_LOCATION,
+    LevelKey,
     Lines,
     Quantities,
-    Rejection,
-    Row,
-    State,
     added,
-    check_enough,
-    check_version,
-    check_within,
-    find,
     lines_of,
-    matching,
     negated,
     placed,
     quantities_of,
     sums,
 )
+from distinv.testing.reference.rejections import (
+    Rejection,
+    check_enough,
+    check_version,
+    check_within,
+    find,
+)
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.sourcing import allocate, draw_sourced_order
+from distinv.testing.reference.state import State
 
 _STATES = ("held", "committed", "waiting", "fulfilled", "released", "expired")
 
@@ -60,13 +67,16 @@ def reserve(
 
 def _draw_backorder(draw: Draw, state: State) -> Row:
     """Often order a little more than is available, so that a small delivery makes it ready."""
-    order, sku = draw.order(), draw.sku()
-    beyond = [Line(sku, state.level((sku, order["location"]))["available"] + draw.one(1, 2))]
+    order = draw.order()
+    sku = draw.sku()
+    available = state.level((sku, order["location"]))["available"]
+    beyond = [Line(sku, available + draw.one(1, 2))]
     return order | {"lines": draw.one(order["lines"], beyond), "at_most": draw.one(None, None, 5)}
 
 
 @command(_draw_backorder)
 def backorder(state: State, lines: Lines, location: str = MAIN, at_most: int | None = None) -> Row:
+    """Order goods that need not be in stock. `at_most` caps the waiting units of each level."""
     wanted = state.known_sums(lines, location)
     _check_may_wait(state, wanted, at_most)
     row = _create(state, wanted, "waiting")
@@ -76,16 +86,18 @@ def backorder(state: State, lines: Lines, location: str = MAIN, at_most: int | N
 
 
 def _draw_amendment(draw: Draw, state: State) -> Row:
-    number = draw.id(state.reservations)
-    row = state.reservations.get(number, {"lines": [], "version": 0})
-    lines = [
-        Line(sku, max(0, quantity + draw.one(-2, -1, 0, 1, 2)), draw.one(None, location))
-        for (sku, location), quantity in quantities_of(row["lines"]).items()
-    ]
-    if not any(line.quantity for line in lines) or draw.one(False, False, True):
+    """Draw small changes to a reservation's quantities, and sometimes other lines."""
+    reservation = draw.id(state.reservations)
+    row = state.reservations.get(reservation, {"lines": [], "version": 0})
+    lines = []
+    for (sku, location), quantity in quantities_of(row["lines"]).items():
+        new_quantity = max(0, quantity + draw.one(-2, -1, 0, 1, 2))
+        lines.append(Line(sku, new_quantity, draw.one(None, location)))
+    is_empty = not any(line.quantity for line in lines)
+    if is_empty or draw.one(False, False, True):
         lines = lines[1:] + draw.lines(located=True)
     return {
-        "reservation": number,
+        "reservation": reservation,
         "lines": lines,
         "location": draw.one(None, None, None, draw.location()),
         "if_version": draw.one(None, None, None, row["version"], row["version"], 1),
@@ -100,10 +112,11 @@ def amend(
     location: str | None = None,
     if_version: int | None = None,
 ) -> Row:
+    """Replace the open lines of a reservation. Only the increases need stock."""
     row = _open_reservation(state, reservation)
     check_version(row, if_version)
     before = quantities_of(row["lines"])
-    after = placed(sums(lines, location or ""), before, row["lines"][0]["location"])
+    after = placed(sums(lines, location or NO_LOCATION), before, _default_location(row))
     changes = added(negated(before), after)
     state.check_known(changes)
     increases = {key: more for key, more in changes.items() if more > 0}
@@ -116,6 +129,7 @@ def amend(
 
 @command(lambda draw, state: _draw_reservation(draw, state) | {"ttl": draw.ttl()}, after="reserve")
 def extend(state: State, reservation: int, ttl: float = 900) -> Row:
+    """Postpone the expiry of a held reservation. The others do not expire, and stay as they are."""
     row = _open_reservation(state, reservation)
     if row["state"] == "held":
         expires_at = max(row["expires_at"], _deadline(state, ttl))
@@ -125,6 +139,7 @@ def extend(state: State, reservation: int, ttl: float = 900) -> Row:
 
 @command(_draw_reservation, after="reserve")
 def commit(state: State, reservation: int) -> Row:
+    """Make a reservation permanent. Committing it again changes nothing."""
     row = _open_reservation(state, reservation)
     if row["state"] == "committed":
         return state.report("reservations", row)
@@ -134,9 +149,11 @@ def commit(state: State, reservation: int) -> Row:
 
 
 def _draw_part(draw: Draw, state: State) -> Row:
-    number = draw.id(state.reservations)
-    lines = draw.part(quantities_of(state.reservations.get(number, {}).get("lines", ())))
-    return {"reservation": number} | draw.one({}, {"lines": lines}, {"lines": lines})
+    """Draw a reservation, and usually some of its open lines."""
+    reservation = draw.id(state.reservations)
+    row = state.reservations.get(reservation, {"lines": []})
+    lines = draw.part(quantities_of(row["lines"]))
+    return {"reservation": reservation} | draw.one({}, {"lines": lines}, {"lines": lines})
 
 
 def _draw_release(draw: Draw, state: State) -> Row:
@@ -148,46 +165,53 @@ def _draw_release(draw: Draw, state: State) -> Row:
 def release(
     state: State, reservation: int, lines: Lines | None = None, if_held: bool = False
 ) -> Row:
+    """Free some open units of a reservation, or all of them."""
     if if_held and _open_reservation(state, reservation)["state"] != "held":
         raise Rejection("rejected")
     if lines is not None:
         row = _open_reservation(state, reservation)
-        part = _part(row, lines, row["lines"][::-1])  # The least preferred locations go first.
+        # The least preferred locations are released first.
+        part = _named_units(row, lines, row["lines"][::-1])
         return _put(state, row, part, **_without(row, part, "released"))
     row = get_reservation(state, reservation)
     if row["state"] == "fulfilled":
         raise Rejection("reservation_closed", state="fulfilled")
     if row["state"] in ("released", "expired"):
-        return state.report("reservations", row)
+        return state.report("reservations", row)  # The units are free already, as the caller wants.
     return end(state, row, "released")
 
 
 @command(_draw_part, reason="sold", after="reserve", is_sale=True)
 def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
+    """Ship some open units of a reservation, or all of them."""
     row = _open_reservation(state, reservation)
-    part = quantities_of(row["lines"]) if lines is None else _part(row, lines, row["lines"])
+    if lines is None:
+        part = quantities_of(row["lines"])
+    else:
+        part = _named_units(row, lines, row["lines"])
     _check_arrived(state, row, uncounted(state, part))
     fields = _without(row, part, "fulfilled")
     if lines is None and not row["fulfilled"]:
         del fields["lines"]  # A reservation that ends as a whole keeps its lines.
     fulfilled = lines_of(added(quantities_of(row["fulfilled"]), part))
     row = _put(state, row, {}, fulfilled=fulfilled, **fields)
-    state.about["reference"] = state.about["reference"] or row["reference"]
+    if not state.about["reference"]:
+        state.about["reference"] = row["reference"]
     book(state, negated(part))
     return row
 
 
 def end(state: State, row: Row, last_state: str) -> Row:
-    """Free all open units of a reservation."""
+    """Free all open units of a reservation. If nothing was shipped, it keeps its lines."""
     lines = [] if row["fulfilled"] else row["lines"]
     freed = quantities_of(row["lines"])
     return _put(state, row, freed, state=last_state, expires_at=None, lines=lines)
 
 
 def ready_backorders(state: State) -> list[int]:
-    """Return the ids of the backorders for which, as for all older ones, the goods are there."""
+    """Return the ids of the backorders whose goods are there. Older backorders are served first."""
     ready = []
-    claimed: Counter[tuple[str, str]] = Counter()
+    claimed: Counter[LevelKey] = Counter()
     for row in matching(state.open_rows("reservations"), state="waiting"):
         wanted = quantities_of(row["lines"])
         claimed.update(wanted)
@@ -197,6 +221,7 @@ def ready_backorders(state: State) -> list[int]:
 
 
 def _create(state: State, wanted: Quantities, first_state: str, until: int | None = None) -> Row:
+    """Store a new reservation for these units, which expires at the time `until` if given."""
     row = {
         "id": state.next_id("reservations"),
         "lines": [],
@@ -209,11 +234,12 @@ def _create(state: State, wanted: Quantities, first_state: str, until: int | Non
 
 
 def _put(state: State, before: Row, touched: Quantities, /, **fields: Any) -> Row:
-    """Store a changed reservation, and update the levels in `touched`."""
+    """Store a reservation with changed `fields`, and update the levels in `touched`."""
     row = state.put("reservations", before | fields)
-    used = sum(len(each["lines"]) for each in state.open_rows("reservations"))
-    if len(row["lines"]) > len(before["lines"]) and used > state.limits.reservations_max:
-        raise Rejection("rejected")
+    if len(row["lines"]) > len(before["lines"]):
+        open_lines = sum(len(other["lines"]) for other in state.open_rows("reservations"))
+        if open_lines > state.limits.reservations_max:
+            raise Rejection("rejected")
     if row["lines"] != before["lines"]:
         state.effects.requeued.add(row["id"])
     for key in touched:
@@ -221,29 +247,42 @@ def _put(state: State, before: Row, touched: Quantities, /, **fields: Any) -> Ro
     return state.report("reservations", row)
 
 
-def _part(row: Row, lines: Lines, order: list[Row]) -> Quantities:
-    """Return the open units that `lines` name, using the reservation's lines in this order."""
-    part = placed(sums(lines, ""), quantities_of(order), row["lines"][0]["location"])
-    check_within(part, quantities_of(order))
+def _default_location(row: Row) -> str:
+    """Return the location for a SKU that a reservation does not have yet."""
+    return str(row["lines"][0]["location"])
+
+
+def _named_units(row: Row, lines: Lines, open_lines: list[Row]) -> Quantities:
+    """Return the open units that `lines` name, or reject if the reservation has fewer.
+
+    A line without a location is taken from `open_lines` in their order.
+    """
+    open_units = quantities_of(open_lines)
+    part = placed(sums(lines, NO_LOCATION), open_units, _default_location(row))
+    check_within(part, open_units)
     return part
 
 
 def _without(row: Row, part: Quantities, last_state: str) -> Row:
     """Return the fields of a reservation that change when `part` is no longer open."""
-    rest = lines_of(added(quantities_of(row["lines"]), negated(part)))
-    return {"lines": rest} if rest else {"lines": [], "state": last_state, "expires_at": None}
+    rest = added(quantities_of(row["lines"]), negated(part))
+    if rest:
+        return {"lines": lines_of(rest)}
+    return {"lines": [], "state": last_state, "expires_at": None}
 
 
 def _check_may_wait(state: State, wanted: Quantities, at_most: int | None) -> None:
-    for key in wanted:
-        state.check_sellable([key])
-        if state.items[key[0]]["discontinued"]:
+    """Reject a backorder for goods that will never be for sale, or that exceeds its cap."""
+    for sku, location in wanted:
+        state.check_sellable([(sku, location)])
+        if state.items[sku]["discontinued"]:
             raise Rejection("item_discontinued")
     if at_most is not None:
         check_enough(wanted, lambda key: max(0, at_most - state.level(key)["waiting"]))
 
 
 def _check_arrived(state: State, row: Row, wanted: Quantities) -> None:
+    """Reject the use of a backorder's goods unless they are there. Other states own theirs."""
     if row["state"] == "waiting":
         state.check_sellable(wanted)
         state.check_free(wanted)
@@ -279,9 +318,10 @@ def get_reservation(state: State, reservation: int) -> Row:
 def list_reservations(
     state: State, /, sku: str | None = None, newest_first: bool = False, **filters: str | None
 ) -> list[Row]:
-    rows = [
-        row
-        for row in state.reservations.values()
-        if sku is None or matching(row["lines"] + row["fulfilled"], sku=sku)
-    ]
-    return matching(rows[::-1] if newest_first else rows, **filters)
+    """Return the matching reservations. `sku` matches both open and shipped lines."""
+    rows = matching(state.reservations.values(), **filters)
+    if sku is not None:
+        rows = [row for row in rows if matching(row["lines"] + row["fulfilled"], sku=sku)]
+    if newest_first:
+        rows.reverse()
+    return rows

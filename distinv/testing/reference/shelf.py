@@ -1,33 +1,34 @@
 """The count rule of protocol 4 in the reference model.
 
-`on_shelf` states the rule over a level's whole history. `_needed` predicts when the store must
-refuse, and the figure from which it continues if the history has not always followed the rule.
-The store's limit on the length of a history is not modelled.
+A level is its latest valid count, plus the movements that happened after that count. The order in
+which they were entered does not matter. A count is valid unless it has been reversed.
+
+`on_shelf` states this rule over a level's whole history. The store reads back only as far as it
+must, and rejects a command rather than guess. `_find_base` predicts these rejections, and the
+figure from which the store continues if the history has not always followed the rule. The store's
+limit on the length of a history is not modelled.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
 
-from distinv.testing.reference.counting import (
-    count_line,
-    expecting,
-    revise_open_lines,
-    superseded,
-    without_last,
-)
-from distinv.testing.reference.state import (
+from distinv.testing.reference.counting import count_line, expecting, revise_open_lines, superseded
+from distinv.testing.reference.quantities import LevelKey
+from distinv.testing.reference.rejections import Rejection
+from distinv.testing.reference.rows import Row
+from distinv.testing.reference.state import State
+from distinv.testing.reference.timeline import (
+    AppliedCount,
     AppliedCounts,
+    Booking,
     Count,
     Event,
     Instant,
-    LevelKey,
-    Moment,
-    Rejection,
-    Row,
-    State,
+    Occurrence,
 )
 from distinv.wire.versions import Since
 
@@ -37,171 +38,347 @@ class Outcome(NamedTuple):
 
     events: Sequence[Event]
     delta: int
+    """The change in `on_hand`."""
     counts: AppliedCounts
+    """The level's applied counts afterwards."""
     is_overwritten: bool = False
+    """Whether a `set_on_hand` that is not a count has followed, which makes `delta` meaningless."""
+
+
+class _Base(NamedTuple):
+    """A past figure of a level, from which its present stock can be computed."""
+
+    on_hand: int
+    counts: AppliedCounts
+    """The counts on which the figure is based."""
+    events: list[Event]
+    """The events that were entered since, including the new ones."""
+
+
+class _Seen(Enum):
+    """Whether a count already contains an event."""
+
+    YES = auto()
+    NO = auto()
+    UNCERTAIN = auto()
+
+
+# --- the rule ---------------------------------------------------------------------------------
 
 
 def on_shelf(state: State, key: LevelKey, new: Sequence[Event]) -> int | None:
-    """Return the latest valid count plus the later movements, or None if that is not the level."""
-    bookings = state.bookings.get(key, ())
-    events = [*(event for each in bookings for event in each.events), *new]
-    count = _latest(events)
-    later = [each for each in events if False in _seen(state, key, count, each)]
-    is_old = any(each.protocol < Since.ONE_COUNT_RULE for each in bookings)
-    if is_old or any(each.overwrites or True in _seen(state, key, count, each) for each in later):
-        return None
-    return (count.quantity if count else 0) + sum(each.delta for each in later)
+    """Return the latest valid count plus the later movements, with `new` added to the history.
+
+    Return None if this rule does not determine the level.
+    """
+    events: list[Event] = []
+    for booking in state.bookings.get(key, ()):
+        if booking.protocol < Since.ONE_COUNT_RULE:
+            return None  # The level has not always followed the rule.
+        events += booking.events
+    events += new
+    count = _latest_valid_count(events)
+    on_hand = count.quantity if count else 0
+    for event in events:
+        seen = _has_seen(state, key, count, event)
+        if seen is _Seen.YES:
+            continue
+        if seen is _Seen.UNCERTAIN:
+            return None
+        if event.is_overwrite or event.undoes_overwrite:
+            return None  # A plain `set_on_hand` is neither a count nor a movement.
+        on_hand += event.delta
+    return on_hand
 
 
-def _latest(events: Sequence[Event]) -> Count | None:
-    reversed_seqs = _withdrawn(events)
-    counts = [each.count for each in events if each.count and each.overwrites > 0]
-    valid = [each for each in counts if each.applied_seq not in reversed_seqs]
-    return sorted(valid, key=lambda each: each[:4])[-1] if valid else None
+def _latest_valid_count(events: Sequence[Event]) -> Count | None:
+    withdrawn_seqs = _withdrawn_seqs(events)
+    latest = None
+    for event in events:
+        count = event.count
+        if count is None or not event.is_overwrite or count.applied_seq in withdrawn_seqs:
+            continue
+        if latest is None or count.rank >= latest.rank:  # The one entered last wins a tie.
+            latest = count
+    return latest
 
 
-def _withdrawn(events: Sequence[Event]) -> set[int]:
-    signs = {each.count.applied_seq: each.overwrites for each in events if each.count}
-    return {seq for seq, sign in signs.items() if sign < 0}
+def _withdrawn_seqs(events: Sequence[Event]) -> set[int]:
+    """Return the commands whose counts end up reversed. Reversing the reversal restores them."""
+    seqs: set[int] = set()
+    for event in events:
+        if event.count is None:
+            continue
+        if event.undoes_overwrite:
+            seqs.add(event.count.applied_seq)
+        else:
+            seqs.discard(event.count.applied_seq)
+    return seqs
 
 
-def _seen(state: State, key: LevelKey, count: Count | None, event: Event) -> set[bool]:
-    """Return the possible answers to whether a count has seen a movement."""
-    if event.count or not count:
-        return {bool(event.count)}
-    return {
-        (each[:3] < (*count[:2], step) and (each.is_late or each[1:3] < (count.seq, step)))
-        or (each[:2] == count[:2] and each.count_step < count.step)
-        for each in event.instants
-        for step in state.count_steps.get((key, count.seq), [-1])
-    }
+def _has_seen(state: State, key: LevelKey, count: Count | None, event: Event) -> _Seen:
+    """Return whether a count contains an event, which must then not be added to it."""
+    if event.count is not None:
+        return _Seen.YES  # Another count moves no goods, so there is nothing to add.
+    if count is None:
+        return _Seen.NO
+    # The event may have several possible instants, and the count's command may have counted the
+    # level in several operations. The answer is certain only if all combinations agree.
+    steps = state.count_steps.get((key, count.seq), [-1])
+    answers = {_is_before(instant, count, step) for instant in event.instants for step in steps}
+    if len(answers) > 1:
+        return _Seen.UNCERTAIN
+    if False in answers:
+        return _Seen.NO
+    return _Seen.YES
 
 
-def _after(
+def _is_before(instant: Instant, count: Count, step: int) -> bool:
+    """Return whether an instant precedes a count that the operation at `step` entered."""
+    if (instant.time_us, instant.seq) == count.when and instant.count_step < count.step:
+        return True  # This is the instant of an earlier count in the same command.
+    was_entered_before = (instant.seq, instant.step) < (count.seq, step)
+    if was_entered_before:
+        return instant.time_us <= count.time_us
+    # A movement that was entered after the count precedes it only if it is old enough to be late.
+    return instant.is_late and instant.time_us < count.time_us
+
+
+def _events_after(
     state: State, key: LevelKey, count: Count | None, events: Sequence[Event]
 ) -> list[Event]:
-    if any(len(_seen(state, key, count, each)) > 1 for each in events):
-        raise Rejection("rejected")
-    return [each for each in events if False in _seen(state, key, count, each)]
+    """Return the events that a count does not contain, or reject if that is uncertain."""
+    later = []
+    for event in events:
+        seen = _has_seen(state, key, count, event)
+        if seen is _Seen.UNCERTAIN:
+            raise Rejection("rejected")
+        if seen is _Seen.NO:
+            later.append(event)
+    return later
+
+
+# --- the history that the store can read ------------------------------------------------------
 
 
 def readable(state: State, event: Event) -> Event:
-    """Return an event as the store knows it. A correction of an archived command has no time."""
-    for seq, entered, has_counts in event.corrects:
-        if seq <= state.archived_to:
-            if has_counts:
-                raise Rejection("rejected")
-            return Event(event.delta, (Instant(0, 0, 0, True), entered))
+    """Return an event as the store knows it.
+
+    A correction has the time of its mistake. Once the mistake is archived, the store knows only
+    that it happened between the beginning of time and the entry of the correction.
+    """
+    for correction in event.corrects:
+        if correction.mistake_seq > state.archived_to:
+            continue
+        if correction.has_counts:
+            raise Rejection("rejected")  # The store cannot tell which counts were withdrawn.
+        beginning = Instant(time_us=0, seq=0, step=0, is_late=True)
+        return Event(event.delta, (beginning, correction.entered))
     return event
 
 
-def _needed(
-    state: State, key: LevelKey, new: Sequence[Event]
-) -> tuple[int, AppliedCounts, list[Event]]:
-    """Return the newest figure that new events leave valid, its counts, and the events since."""
-    bookings, events = [*state.bookings.get(key, ())], [*new]
-    figure, is_newest = state.level(key)["on_hand"], True
-    counts: AppliedCounts | None = state.applied_counts.get(key, ())
-    while counts is None or not _stands(state, key, last_of(counts), events):
-        latest, booking = _latest(events), bookings.pop() if bookings else None
-        archive = state.archived_to_us, state.archived_to
-        if latest and (not booking or max(archive, booking[:2]) < latest[:2]):
-            return latest.quantity, _only(latest), events
-        if not booking:
-            return figure, (), events
-        if booking.seq <= state.archived_to or not state.has_kept_unit(key[0], booking.seq):
+def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
+    """Go back through a level's history to the newest figure that new events leave valid.
+
+    That figure is a past `on_hand`, or the quantity of the latest valid count. Reject the command
+    if the search needs history that is archived or in another unit.
+    """
+    sku, _ = key
+    unread = list(state.bookings.get(key, ()))
+    events = list(new)
+    on_hand = state.on_hand(key)
+    counts: AppliedCounts | None = state.applied_counts.get(key, ())  # None if unknown.
+    has_passed_count = False
+    while counts is None or not _is_still_valid(state, key, last_of(counts), events):
+        latest = _latest_valid_count(events)
+        if latest is not None and _happened_after(state, latest, unread):
+            return _Base(latest.quantity, _only(latest), events)
+        if not unread:
+            return _Base(on_hand, (), events)  # The level has no valid count at all.
+        booking = unread.pop()
+        if booking.seq <= state.archived_to or not state.has_kept_unit(sku, booking.seq):
             raise Rejection("rejected")
-        more = [readable(state, each) for each in booking.events]
-        figure, events = booking.on_hand, more + events
-        if any(each.count for each in more):
-            if booking.protocol >= Since.ONE_COUNT_RULE:
-                counts = booking.counts
-            elif counts and counts[-1][0] == booking.seq:  # Protocol 3 kept one earlier count.
-                counts = without_last(counts) or (() if is_newest else None)
-            else:
-                counts = None
-            is_newest = False
-    return figure, counts, events
+        booked = [readable(state, event) for event in booking.events]
+        events = booked + events
+        on_hand = booking.on_hand_before
+        if any(event.count for event in booked):
+            counts = _counts_before(booking, counts, is_newest=not has_passed_count)
+            has_passed_count = True
+    return _Base(on_hand, counts, events)
 
 
-def _stands(state: State, key: LevelKey, count: Count | None, since: Sequence[Event]) -> bool:
-    """Return whether a figure that is based on `count` is still valid after more events."""
-    first_signs = {each.count: each.overwrites for each in reversed(since) if each.count}
-    lost, latest = [each for each, sign in first_signs.items() if sign < 0], _latest(since)
-    if not count:
-        return not latest and not lost
-    if count.applied_seq in _withdrawn(since) or any(each[:4] > count[:4] for each in lost):
+def _happened_after(state: State, count: Count, bookings: Sequence[Booking]) -> bool:
+    """Return whether the store can be sure that these bookings were all entered before a count."""
+    if not bookings:
+        return True
+    newest = bookings[-1].time_us, bookings[-1].seq
+    # An archived booking is only known to be no newer than the end of the archive.
+    end_of_archive = state.archived_to_us, state.archived_to
+    return max(newest, end_of_archive) < count.when
+
+
+def _counts_before(
+    booking: Booking, after: AppliedCounts | None, *, is_newest: bool
+) -> AppliedCounts | None:
+    """Return a level's counts before a booking that changed them, or None if they are unknown.
+
+    `after` are the counts after the booking. `is_newest` says that no later booking changed them.
+    """
+    if booking.protocol >= Since.ONE_COUNT_RULE:
+        return booking.counts_before
+    # Protocol 3 remembered one earlier count, and forgot it when a count was reversed.
+    if not after or after[-1].applied_seq != booking.seq:
+        return None
+    if earlier := without_last(after):
+        return earlier
+    if is_newest:
+        return ()  # Nothing can have been forgotten yet, so this was the level's first count.
+    return None
+
+
+def _is_still_valid(
+    state: State, key: LevelKey, basis: Count | None, since: Sequence[Event]
+) -> bool:
+    """Return whether a figure that is based on the count `basis` survives the events since."""
+    latest = _latest_valid_count(since)
+    withdrawn = _withdrawn_older_counts(since)
+    if basis is None:
+        return latest is None and not withdrawn
+    if basis.applied_seq in _withdrawn_seqs(since):
         return False
-    undone = _after(state, key, count, [each for each in since if each.overwrites < 0])
-    was_hidden = any(each.instants[0].seq <= count.applied_seq for each in undone)
-    return not was_hidden and (not latest or latest[:4] < count[:4])
+    if any(count.rank > basis.rank for count in withdrawn):
+        return False  # The figure was really based on a later count, which protocol 3 forgot.
+    undone_overwrites = [event for event in since if event.undoes_overwrite]
+    for event in _events_after(state, key, basis, undone_overwrites):
+        if event.instants[0].seq <= basis.applied_seq:
+            return False  # A `set_on_hand` that is now undone kept the count from taking effect.
+    return latest is None or latest.rank < basis.rank
+
+
+def _withdrawn_older_counts(events: Sequence[Event]) -> list[Count]:
+    """Return the counts that were applied before these events, and are withdrawn by one of them."""
+    first_mentions: dict[Count, Event] = {}
+    for event in events:
+        if event.count is not None:
+            first_mentions.setdefault(event.count, event)
+    return [count for count, event in first_mentions.items() if event.undoes_overwrite]
+
+
+# --- a level's applied counts -----------------------------------------------------------------
 
 
 def last_of(counts: AppliedCounts) -> Count | None:
+    """Return the count that was applied last, without its quantity.
+
+    Protocol 3 could apply an older count after a newer one. The newest time then holds.
+    """
     if not counts:
         return None
-    applied_seq, last = counts[-1]
-    return Count(max(moment.time_us for _, moment in counts), last.seq, last.step, applied_seq)
+    last = counts[-1]
+    time_us = max(count.occurrence.time_us for count in counts)
+    return Count(time_us, last.occurrence.seq, last.occurrence.step, last.applied_seq)
+
+
+def without_last(counts: AppliedCounts) -> AppliedCounts:
+    """Return the counts that protocol 3 falls back to if the last command's counts are withdrawn.
+
+    The store remembers just one earlier count. All earlier counts therefore get the seq of the last
+    of them, and a second withdrawal removes them together.
+    """
+    withdrawn_seq = counts[-1].applied_seq
+    earlier = [count for count in counts if count.applied_seq != withdrawn_seq]
+    return tuple(AppliedCount(earlier[-1].applied_seq, count.occurrence) for count in earlier)
 
 
 def _only(count: Count) -> AppliedCounts:
-    return ((count.applied_seq, Moment(count.seq, count.time_us, step=count.step)),)
+    """Return the applied counts of a level that is based on this count alone."""
+    occurrence = Occurrence(count.seq, count.time_us, step=count.step)
+    return (AppliedCount(count.applied_seq, occurrence),)
+
+
+# --- applying the rule ------------------------------------------------------------------------
 
 
 def outcome(state: State, key: LevelKey, new: Sequence[Event]) -> Outcome:
-    figure, counts, events = _needed(state, key, new)
-    later = _after(state, key, last_of(counts), events)
-    if (on_hand := on_shelf(state, key, new)) is None:
-        on_hand = figure + sum(each.delta for each in later)
-    is_overwritten = len(events) > len(new) and sum(each.overwrites for each in later) > 0
-    return Outcome(new, on_hand - state.level(key)["on_hand"], counts, is_overwritten)
+    """Return the effect that new events would have on a level, without changing anything."""
+    base = _find_base(state, key, new)
+    later = _events_after(state, key, last_of(base.counts), base.events)
+    on_hand = on_shelf(state, key, new)
+    if on_hand is None:
+        on_hand = base.on_hand + sum(event.delta for event in later)
+    has_read_history = len(base.events) > len(new)
+    overwrites_in_force = sum(event.overwrites for event in later)
+    is_overwritten = has_read_history and overwrites_in_force > 0
+    return Outcome(new, on_hand - state.on_hand(key), base.counts, is_overwritten)
 
 
-def compared(state: State, key: LevelKey, line: Row, at: Moment) -> Row:
-    """Compare a counted line with the stock at its time."""
-    if at[:2] == (state.seq, state.time_us):
-        return count_line(key[0], line["counted"], state.level(key)["on_hand"])
-    # A new count follows the earlier operations of its command.
-    count = Count(at.time_us, at.seq + (at.seq == state.seq), at.step, state.seq, line["counted"])
-    result = outcome(state, key, [Event(0, (), 1, count)])
-    if result.is_overwritten or result.counts != _only(count):
+def compared(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> Row:
+    """Return a counted line whose variance is the change that applying it now would make.
+
+    The line is superseded if a later count or a plain `set_on_hand` has replaced its figure.
+    """
+    sku, _ = key
+    count = Count.of(occurrence, state.seq, line["counted"])
+    if count.seq == state.seq:
+        if count.time_us == state.time_us:  # Nothing has happened since the count.
+            return count_line(sku, count.quantity, expected=state.on_hand(key))
+        count = count._replace(seq=count.seq + 1)  # It follows its command's earlier operations.
+    trial = outcome(state, key, [Event(0, (), overwrites=1, count=count)])
+    if trial.is_overwritten or trial.counts != _only(count):
         return superseded(line)
-    return count_line(key[0], count.quantity, count.quantity - result.delta)
+    return count_line(sku, count.quantity, expected=count.quantity - trial.delta)
 
 
-def applied(state: State, key: LevelKey, line: Row, at: Moment) -> Outcome:
-    """Return the effect of applying a counted line."""
-    delta, counts = 0 if line["superseded"] else line["variance"], state.applied_counts.get(key, ())
-    if not at.seq:
-        return Outcome([Event(delta, (state.instant(),), 1)], delta, counts)
-    count, last = Count(at.time_us, at.seq, at.step, state.seq, line["counted"]), last_of(counts)
-    events = [Event(delta, (Instant(at.time_us, at.seq, inf, True, at.step),), 1, count)]
-    if (
-        state.protocol >= Since.ONE_COUNT_RULE
-        and (units := on_shelf(state, key, events)) is not None
-    ):
-        delta = units - state.level(key)["on_hand"]
-    is_latest = not line["superseded"] or not last or count > last
-    return Outcome(events, delta, _only(count) if is_latest else counts)
+def applied(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> Outcome:
+    """Return the effect of applying a counted line, without changing anything."""
+    delta = 0 if line["superseded"] else line["variance"]
+    counts = state.applied_counts.get(key, ())
+    if not occurrence.is_dated:
+        return Outcome([Event(delta, (state.instant(),), overwrites=1)], delta, counts)
+    count = Count.of(occurrence, state.seq, line["counted"])
+    instant = Instant(count.time_us, count.seq, step=inf, is_late=True, count_step=count.step)
+    events = [Event(delta, (instant,), overwrites=1, count=count)]
+    if state.protocol >= Since.ONE_COUNT_RULE:
+        # The store trusts the line's variance. The model prefers the rule, which tests that trust.
+        on_hand = on_shelf(state, key, events)
+        if on_hand is not None:
+            delta = on_hand - state.on_hand(key)
+    # A line that only a plain `set_on_hand` has superseded is still the level's latest count.
+    last = last_of(counts)
+    if not line["superseded"] or last is None or count > last:
+        counts = _only(count)
+    return Outcome(events, delta, counts)
 
 
 def settle(state: State, outcomes: Mapping[LevelKey, Outcome]) -> None:
-    """Store the latest counts, and revise the lines of open stocktakes."""
-    state.applied_counts |= {key: each.counts for key, each in outcomes.items()}
+    """Store the latest counts, and revise the lines of open stocktakes, after a booking."""
+    for key, level_outcome in outcomes.items():
+        state.applied_counts[key] = level_outcome.counts
 
-    def revise(key: LevelKey, line: Row, at: Moment) -> Row:
+    def revise(key: LevelKey, line: Row, occurrence: Occurrence) -> Row:
         if key not in outcomes:
             return line
-        result, count = outcomes[key], Count(at.time_us, at.seq, at.step, 0)
-        if (last := last_of(result.counts)) and count < last:
-            return superseded(line)
-        if line["superseded"]:
-            is_revived = at.seq and any(each.overwrites < 0 for each in result.events)
-            return compared(state, key, line, at) if is_revived else line
-        is_variance = state.about["kind"] == "apply_count"
-        later = [] if is_variance else _after(state, key, count, result.events)
-        if any(each.overwrites > 0 for each in later):
-            return superseded(line)
-        return expecting(line, result.delta - sum(each.delta for each in later))
+        return _revised_line(state, key, line, occurrence, outcomes[key])
 
-    revise_open_lines(state, revise, superseded=None)
+    revise_open_lines(state, revise, with_superseded=True)
+
+
+def _revised_line(
+    state: State, key: LevelKey, line: Row, occurrence: Occurrence, booked: Outcome
+) -> Row:
+    """Return an open stocktake line as it must be after a count or correction of its level."""
+    count = Count.of(occurrence, applied_seq=0)
+    last = last_of(booked.counts)
+    if last is not None and count < last:
+        return superseded(line)
+    if line["superseded"]:
+        if occurrence.is_dated and any(event.undoes_overwrite for event in booked.events):
+            return compared(state, key, line, occurrence)  # The newer figure may be gone now.
+        return line
+    if state.about["kind"] == "apply_count":
+        return expecting(line, booked.delta)  # A variance is no movement, even if it is undated.
+    later = _events_after(state, key, count, booked.events)
+    if any(event.is_overwrite for event in later):
+        return superseded(line)
+    # The variance keeps the movements after the line's count, and offsets the rest of the change.
+    return expecting(line, booked.delta - sum(event.delta for event in later))

@@ -1,4 +1,4 @@
-"""The tables of the reference model, and the helpers that several operations use.
+"""The tables of the reference model, and the methods that several operations use.
 
 A command runs on a copy of the state, so it may raise `Rejection` at any point. The copy is
 shallow, so always replace a row instead of mutating it.
@@ -6,101 +6,79 @@ shallow, so always replace a row instead of mutating it.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from math import inf
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
 
-from attrs import Factory, define, frozen
+from attrs import Factory, define
 
 from distinv.config import Limits
-from distinv.model import MAIN, Line
-
-T = TypeVar("T")
-
-Row: TypeAlias = dict[str, Any]
-LevelKey: TypeAlias = tuple[str, str]
-"""The key of a stock level: its SKU and its location."""
-Quantities: TypeAlias = dict[LevelKey, int]
-Parts: TypeAlias = dict[tuple[LevelKey, bool], int]
-"""Units of a command, by their level and by whether they were shipped."""
-Unit: TypeAlias = tuple[str, int]
-"""A unit of measure, as its name and its scale."""
-Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
-
+from distinv.model import MAIN
+from distinv.testing.reference.quantities import (
+    LevelKey,
+    Lines,
+    Parts,
+    Quantities,
+    quantities_of,
+    sums,
+)
+from distinv.testing.reference.rejections import Rejection, check_enough, find
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.timeline import AppliedCounts, Booking, Event, Instant, Occurrence
 
 OPEN_STATES = ("held", "committed", "waiting", "open")
 """The states of the reservations and stocktakes that have not ended."""
 
 
-class Rejection(Exception):
-    """The code and the attributes of the error that the client raises."""
+class Unit(NamedTuple):
+    """An item's unit of measure."""
 
-    def __init__(self, code: str, **details: Any) -> None:
-        super().__init__(code)
-        self.error: Row = {"code": code, **details}
-
-
-class Moment(NamedTuple):
-    """When a movement or a physical count happened, in the log and by the clock."""
-
-    seq: float = inf
-    time_us: float = inf
-    is_variance: bool = False
-    """Whether this is when a stocktake was applied. It superseded the lines from before."""
-    step: int = 0
-    """The operation that entered a count, or 0 before protocol 4."""
-
-    def precedes(self, other: Moment) -> bool:
-        return self.is_variance or self.seq < other.seq or self.time_us < other.time_us
+    name: str
+    scale: int
 
 
-AppliedCounts: TypeAlias = tuple[tuple[int, Moment], ...]
+class FormerUnit(NamedTuple):
+    until_seq: int
+    """The command that changed the unit or deleted the item."""
+    unit: Unit
 
 
-class Instant(NamedTuple):
-    """When something happened, followed by the command and operation that entered it."""
+class Recording(NamedTuple):
+    """The circumstances in which a line of a stocktake was recorded."""
 
-    time_us: float
-    seq: float
-    step: float
-    is_late: bool = False
-    count_step: float = inf
-
-
-class Count(NamedTuple):
-    time_us: float
-    seq: float
-    step: int
-    applied_seq: int
-    quantity: int = 0
-
-
-@frozen
-class Event:
-    """A movement or a count of one level, which happened at one of its `instants`."""
-
-    delta: int
-    instants: tuple[Instant, ...]
-    overwrites: int = 0
-    """1 for a count or another `set_on_hand`, and -1 for its reversal."""
-    count: Count | None = None
-    corrects: tuple[tuple[int, Instant, bool], ...] = ()
-    """Each corrected seq, when its correction was entered, and whether it had counts."""
-
-
-class Booking(NamedTuple):
-    """The events of one command at a level, with the stock and counts from before."""
-
-    time_us: int
-    seq: int
+    unit: Unit
+    occurrence: Occurrence
     protocol: int
-    on_hand: int
-    counts: AppliedCounts
-    events: tuple[Event, ...] = ()
+
+
+class Signals(NamedTuple):
+    """The conditions of an item that watches were last told about."""
+
+    is_low: bool = False
+    is_out: bool = False
+
+
+class ReversedTotal(NamedTuple):
+    """The units of a command that had been reversed when the command at `by_seq` ended."""
+
+    by_seq: int
+    units: Parts | None
+    """None for the first reversal that left nothing."""
+
+
+class NominalUnits(NamedTuple):
+    """The size of a count or reversal at each level, in case it changed no stock there.
+
+    Such an operation can still be reversed, so it needs units to reverse.
+    """
+
+    reversed_seq: int | None
+    """None for a count."""
+    units: Quantities
 
 
 class PastLevels(NamedTuple):
+    """The levels that a command or an expiry changed, as they were afterwards."""
+
     seq: int
     is_expiry: bool
     time_us: int
@@ -117,8 +95,8 @@ class Effects:
     moved: Quantities = Factory(dict)
     """The change in `on_hand` of every level that was touched."""
     booked: Quantities = Factory(dict)
-    """Like `moved`, but without the corrections of late movements."""
-    moments: dict[LevelKey, Moment] = Factory(dict)
+    """Like `moved`, but without the `already_counted` entries that cancel late movements."""
+    occurrences: dict[LevelKey, Occurrence] = Factory(dict)
     """When the last movement of each level happened."""
     implied: list[Row] = Factory(list)
     """Like `operations`, for the movements that the store adds to a command."""
@@ -126,8 +104,8 @@ class Effects:
     """The reason that the caller gave for each operation."""
     undone: list[int] = Factory(list)
     """The seqs of the commands whose allowance was changed."""
-    unmoved: list[tuple[int, Quantities]] = Factory(list)
-    """The units of each count or reversal where it moved nothing, with any reversed seq."""
+    nominal: list[NominalUnits] = Factory(list)
+    """One entry for each operation that applied counts or reversed a command."""
     counted: set[LevelKey] = Factory(set)
     """The levels of the operations that applied or withdrew counts."""
     superseded: list[Row] = Factory(list)
@@ -136,15 +114,16 @@ class Effects:
     """The ids of the reservations whose quantities were set or changed."""
     touched_by: set[int] = Factory(set)
     """The indexes of the operations that affected a stock level."""
-    former_units: dict[str, int] = Factory(dict)
+    unit_changes: dict[str, int] = Factory(dict)
     """For each affected SKU, the number of unit changes before this command."""
     entries: list[Row] = Factory(list)
     """The ledger entries."""
     subjects: list[tuple[str, Row]] = Factory(list)
-    """Changed rows other than stock levels, as (table name, row) pairs. Watches report these rows
-    too.
-    """
+    """The table and new value of each changed row other than a level. Watches report these too."""
     time_us: int = 0
+
+    def has_operation(self, kind: str) -> bool:
+        return any(operation["kind"] == kind for operation in self.operations)
 
 
 @define(slots=False)
@@ -163,6 +142,7 @@ class State:
     levels: dict[LevelKey, Row] = Factory(dict)
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
+    """The stocktakes, by id."""
     open_ids: dict[tuple[str, int], None] = Factory(dict)
     """The table and id of each open reservation or stocktake, oldest first."""
     last_ids: dict[str, int] = Factory(dict)
@@ -170,30 +150,21 @@ class State:
 
     The optional key "seq" is set by `skip`. The next command gets a higher seq than its value.
     """
-    counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
-    """The unit name and scale of each stocktake line. The name is None under older protocol
-    versions.
-    """
-    counted_at: dict[tuple[int, str], Moment] = Factory(dict)
-    """When each stocktake line was counted."""
-    entered_in: dict[tuple[int, str], int] = Factory(dict)
-    """The protocol under which each stocktake line was recorded."""
+    recordings: dict[tuple[int, str], Recording] = Factory(dict)
+    """How each stocktake line was recorded, by the stocktake's id and the SKU."""
     applied_counts: dict[LevelKey, AppliedCounts] = Factory(dict)
-    """The physical counts of each level, each with the seq of the command that applied it."""
+    """The physical counts of each level. Protocol 4 keeps only the latest valid one."""
     count_steps: dict[tuple[LevelKey, float], list[int]] = Factory(dict)
-    """The operations that counted a level, by the seq of their command."""
+    """The operations that counted a level, by the level and the seq of their command."""
     bookings: dict[LevelKey, tuple[Booking, ...]] = Factory(dict)
     """The whole history of each level, including the archived part."""
-    undone: dict[int, tuple[tuple[int, Parts | None], ...]] = Factory(dict)
-    """The seq of each reversal of a command, and the total reversed by then. None means all."""
+    reversed_totals: dict[int, tuple[ReversedTotal, ...]] = Factory(dict)
+    """For each reversed command, by seq, the total after each of its reversals."""
     caps: dict[int, int] = Factory(dict)
     """The `at_most` of each backorder that has one."""
-    former_units: dict[str, tuple[tuple[int, Unit], ...]] = Factory(dict)
+    former_units: dict[str, tuple[FormerUnit, ...]] = Factory(dict)
     reorder_points: dict[str, int] = Factory(dict)
-    signals: dict[str, tuple[bool, bool]] = Factory(dict)
-    """For each item, two flags from the last report: whether stock was low, and whether it had run
-    out.
-    """
+    signals: dict[str, Signals] = Factory(dict)
     history: dict[int, Effects] = Factory(dict)
     """The effects of each accepted command, by seq.
 
@@ -211,61 +182,91 @@ class State:
     effects: Effects = Factory(Effects)
 
     def copy(self) -> State:
-        """Return a copy of the state on which the next command can run. The copy starts with empty
-        `effects`.
-        """
-        fields: Row = {
-            name: value.copy() if type(value) is dict and name != "history" else value
-            for name, value in vars(self).items()
-        }
+        """Return a copy of the state, with empty `effects`, on which the next command can run."""
+        fields = dict(vars(self))
+        for name, value in vars(self).items():
+            if type(value) is dict and name != "history":
+                fields[name] = value.copy()
         fields["effects"] = Effects()
         return State(**fields)
+
+    # --- the current operation ----------------------------------------------------------------
 
     @property
     def about(self) -> Row:
         """The kind and the options of the current operation."""
         return self.effects.operations[-1]
 
+    @property
+    def step(self) -> int:
+        """The position of the current operation in its command, from 1."""
+        return len(self.effects.operations)
+
+    def instant(self) -> Instant:
+        """Return the instant at which the current operation is entered."""
+        return Instant(self.time_us, self.seq, self.step)
+
     def report(self, table: str, row: Row) -> Row:
         """Record a changed row, so that watches report it as an effect of the current command."""
         self.effects.subjects.append((table, row))
         return row
 
+    # --- reservations and stocktakes ----------------------------------------------------------
+
+    def table(self, name: str) -> dict[int, Row]:
+        """Return the table "reservations" or "counts"."""
+        rows: dict[int, Row] = getattr(self, name)
+        return rows
+
     def put(self, table: str, row: Row) -> Row:
         """Store a reservation or stocktake, with the current seq as its version."""
-        getattr(self, table)[row["id"]] = row = row | {"version": self.seq}
-        self.open_ids[table, row["id"]] = None
-        if row["state"] not in OPEN_STATES:
-            del self.open_ids[table, row["id"]]
-        return row
+        stored = row | {"version": self.seq}
+        self.table(table)[row["id"]] = stored
+        if row["state"] in OPEN_STATES:
+            self.open_ids[table, row["id"]] = None
+        else:
+            self.open_ids.pop((table, row["id"]), None)
+        return stored
 
     def open_rows(self, table: str) -> list[Row]:
-        return [getattr(self, table)[number] for name, number in self.open_ids if name == table]
+        """Return the open reservations or stocktakes, oldest first."""
+        rows = self.table(table)
+        return [rows[row_id] for name, row_id in self.open_ids if name == table]
 
     def next_id(self, table: str) -> int:
         self.last_ids[table] = self.last_ids.get(table, 0) + 1
         return self.last_ids[table]
 
+    def held(self) -> list[Row]:
+        """Return the held reservations, in the order in which they expire."""
+        rows = matching(self.open_rows("reservations"), state="held")
+        return sorted(rows, key=lambda row: (row["expires_at"], row["id"]))
+
+    # --- items --------------------------------------------------------------------------------
+
     def unit(self, sku: str) -> Unit:
-        return self.items[sku]["unit"], self.items[sku]["scale"]
+        return Unit(self.items[sku]["unit"], self.items[sku]["scale"])
 
     def has_kept_unit(self, sku: str, seq: int) -> bool:
-        former = [unit for until, unit in self.former_units.get(sku, ()) if until >= seq]
-        return sku in self.items and all(unit == self.unit(sku) for unit in former)
+        """Return whether an item exists, and its quantities since `seq` are all in today's unit."""
+        if sku not in self.items:
+            return False
+        since = [former for former in self.former_units.get(sku, ()) if former.until_seq >= seq]
+        return all(former.unit == self.unit(sku) for former in since)
 
-    def instant(self) -> Instant:
-        return Instant(self.time_us, self.seq, len(self.effects.operations))
+    def threshold(self, sku: str) -> Row:
+        """Return an item's reorder point, with its available units at all sellable locations."""
+        available = sum(self.for_sale((sku, location)) for location in self.locations)
+        return {"sku": sku, "available": available, "reorder_point": self.reorder_points.get(sku)}
 
-    def remember(self, key: LevelKey, *events: Event) -> None:
-        """Add events to a level's history. Call this before changing the level."""
-        past = self.bookings.get(key, ())
-        if not past or past[-1].seq != self.seq:
-            before = self.level(key)["on_hand"], self.applied_counts.get(key, ())
-            past += (Booking(self.time_us, self.seq, self.protocol, *before),)
-        self.bookings[key] = (*past[:-1], past[-1]._replace(events=past[-1].events + events))
+    # --- reading levels -----------------------------------------------------------------------
 
     def level(self, key: LevelKey) -> Row:
+        """Return a stock level, which is empty if it has never been used."""
         return self.levels.get(key) or level_row(key)
+
+    def on_hand(self, key: LevelKey) -> int:
+        return int(self.level(key)["on_hand"])
 
     def free(self, key: LevelKey) -> int:
         """Return the units that are neither held nor committed. Backorders may claim them."""
@@ -274,19 +275,15 @@ class State:
 
     def for_sale(self, key: LevelKey, keep: int = 0) -> int:
         """Return the units that a new order can get if it must leave `keep` units."""
-        return max(0, int(self.level(key)["available"]) - keep) if self.is_sellable(key) else 0
+        if not self.is_sellable(key):
+            return 0
+        return max(0, int(self.level(key)["available"]) - keep)
 
     def is_sellable(self, key: LevelKey) -> bool:
-        return bool(self.locations[key[1]]["sellable"])
+        _, location = key
+        return bool(self.locations[location]["sellable"])
 
-    def held(self) -> list[Row]:
-        """Return the held reservations, in the order in which they expire."""
-        rows = matching(self.open_rows("reservations"), state="held")
-        return sorted(rows, key=lambda row: (row["expires_at"], row["id"]))
-
-    def threshold(self, sku: str) -> Row:
-        free = sum(self.for_sale((sku, name)) for name in self.locations)
-        return {"sku": sku, "available": free, "reorder_point": self.reorder_points.get(sku)}
+    # --- checks -------------------------------------------------------------------------------
 
     def check_known(self, keys: Iterable[LevelKey]) -> None:
         for sku, location in keys:
@@ -294,51 +291,83 @@ class State:
             find(self.locations, location, "unknown_location")
 
     def known_sums(self, lines: Lines, location: str) -> Quantities:
+        """Sum lines by level, and reject unknown items and locations."""
         quantities = sums(lines, location)
         self.check_known(quantities)
         return quantities
 
     def check_sellable(self, keys: Iterable[LevelKey]) -> None:
-        if not all(map(self.is_sellable, keys)):
+        if not all(self.is_sellable(key) for key in keys):
             raise Rejection("invalid_location")
 
     def check_for_sale(self, wanted: Quantities) -> None:
+        """Reject unless a new order could get these units."""
         self.check_sellable(wanted)
         check_enough(wanted, self.for_sale)
 
     def check_free(self, wanted: Quantities) -> None:
+        """Reject unless these units can leave without breaking a reservation."""
         check_enough(wanted, self.free)
 
-    def move(self, deltas: Quantities, **about: Any) -> None:
-        """Add to `on_hand`, with one ledger entry for each level. `about` overrides the options."""
-        about = self.about | about
-        del about["late"]
-        for key, delta in deltas.items():
+    # --- changing levels ----------------------------------------------------------------------
+
+    def remember(self, key: LevelKey, *events: Event) -> None:
+        """Add events to a level's history. Call this before changing the level."""
+        bookings = self.bookings.get(key, ())
+        if bookings and bookings[-1].seq == self.seq:  # Each command has one booking.
+            earlier = bookings[:-1]
+            booking = bookings[-1]
+        else:
+            earlier = bookings
+            counts = self.applied_counts.get(key, ())
+            booking = Booking(self.time_us, self.seq, self.protocol, self.on_hand(key), counts)
+        self.bookings[key] = (*earlier, booking._replace(events=booking.events + events))
+
+    def move(self, deltas: Quantities, **overrides: Any) -> None:
+        """Add to `on_hand`, with one ledger entry for each level.
+
+        The entries have the kind and options of the current operation, except for `overrides`.
+        """
+        about = self.about | overrides
+        del about["late"]  # The ledger does not show this option.
+        for (sku, location), delta in deltas.items():
+            level = self.touch((sku, location), delta, about["kind"])
             entry = {
                 "seq": self.seq,
                 "at": self.time_us,
-                "sku": key[0],
-                "location": key[1],
+                "sku": sku,
+                "location": location,
                 "delta": delta,
-                "on_hand_after": self.touch(key, delta, about["kind"])["on_hand"],
+                "on_hand_after": level["on_hand"],
                 "actor": self.actor,
             }
             self.effects.entries.append(entry | about)
 
     def touch(self, key: LevelKey, delta: int = 0, kind: str = "") -> Row:
         """Add `delta` to a stock level, and recompute its other figures from the reservations."""
-        units = {"held": 0, "committed": 0, "waiting": 0}
+        units_by_state = {"held": 0, "committed": 0, "waiting": 0}
         for row in self.open_rows("reservations"):
-            units[row["state"]] += quantities_of(row["lines"]).get(key, 0)
-        on_hand = self.level(key)["on_hand"] + delta
-        self.levels[key] = level_row(key, self.seq, on_hand, *units.values())
+            units_by_state[row["state"]] += quantities_of(row["lines"]).get(key, 0)
+        self.levels[key] = level_row(
+            key,
+            version=self.seq,
+            on_hand=self.on_hand(key) + delta,
+            reserved=units_by_state["held"],
+            committed=units_by_state["committed"],
+            waiting=units_by_state["waiting"],
+        )
+        self._note_touch(key, delta, kind)
+        return self.levels[key]
+
+    def _note_touch(self, key: LevelKey, delta: int, kind: str) -> None:
+        """Record a change of a level for the receipt, for watches and for a later reversal."""
+        sku, _ = key
         effects = self.effects
         effects.moved[key] = effects.moved.get(key, 0) + delta
         if kind != "already_counted":
             effects.booked[key] = effects.booked.get(key, 0) + delta
         effects.touched_by.add(len(effects.operations) - 1)
-        effects.former_units.setdefault(key[0], len(self.former_units.get(key[0], ())))
-        return self.levels[key]
+        effects.unit_changes.setdefault(sku, len(self.former_units.get(sku, ())))
 
 
 def level_row(
@@ -349,9 +378,10 @@ def level_row(
     committed: int = 0,
     waiting: int = 0,
 ) -> Row:
+    sku, location = key
     return {
-        "sku": key[0],
-        "location": key[1],
+        "sku": sku,
+        "location": location,
         "on_hand": on_hand,
         "reserved": reserved,
         "committed": committed,
@@ -359,99 +389,3 @@ def level_row(
         "version": version,
         "available": max(0, on_hand - reserved - committed - waiting),
     }
-
-
-# --- quantities -------------------------------------------------------------------------------
-
-
-def sums(lines: Lines, location: str) -> Quantities:
-    """Sum lines by level. `location` is the default for lines without one."""
-    if isinstance(lines, Mapping):
-        return {(sku, location): quantity for sku, quantity in lines.items()}
-    quantities: Quantities = {}
-    for line in lines:
-        key = line.sku, line.location or location
-        quantities[key] = quantities.get(key, 0) + line.quantity
-    return quantities
-
-
-def negated(quantities: Quantities) -> Quantities:
-    return {key: -quantity for key, quantity in quantities.items()}
-
-
-def added(quantities: Quantities, more: Quantities) -> Quantities:
-    """Return the sum of two sets of quantities, without the levels at which it is 0."""
-    total = {key: quantities.get(key, 0) + more.get(key, 0) for key in quantities | more}
-    return {key: quantity for key, quantity in total.items() if quantity}
-
-
-def quantities_of(lines: Iterable[Row]) -> Quantities:
-    return {(line["sku"], line["location"]): line["quantity"] for line in lines}
-
-
-def lines_of(quantities: Quantities) -> list[Row]:
-    return [
-        {"sku": sku, "quantity": quantity, "location": location}
-        for (sku, location), quantity in quantities.items()
-    ]
-
-
-def split_lines(lines: Quantities) -> tuple[Quantities, Counter[str]]:
-    """Separate the lines that name a location from those whose location is ""."""
-    loose = Counter({sku: quantity for (sku, location), quantity in lines.items() if not location})
-    return {key: quantity for key, quantity in lines.items() if key[1]}, loose
-
-
-def placed(lines: Quantities, earlier: Quantities, default: str) -> Quantities:
-    """Give each line without a location those of an earlier order, filling them up in turn.
-
-    Any excess goes to the SKU's last location in that order, or to `default` if it has none.
-    """
-    result, loose = split_lines(lines)
-    for key, quantity in earlier.items():
-        if (share := min(loose[key[0]], quantity - result.get(key, 0))) > 0:
-            result[key] = result.get(key, 0) + share
-            loose[key[0]] -= share
-    for sku, excess in (+loose).items():
-        *_, key = (sku, default), *(each for each in earlier if each[0] == sku)
-        result[key] = result.get(key, 0) + excess
-    return result
-
-
-# --- look-ups and checks ----------------------------------------------------------------------
-
-
-def find(table: Mapping[Any, T], key: object, code: str) -> T:
-    if key not in table:
-        raise Rejection(code)
-    return table[key]
-
-
-def matching(rows: Iterable[Row], /, **filters: object) -> list[Row]:
-    """Return the rows that match all filters. A filter of None matches every row."""
-    given = [(name, value) for name, value in filters.items() if value is not None]
-    return [row for row in rows if all(row[name] == value for name, value in given)]
-
-
-def shortages(wanted: Quantities, supply: Callable[[LevelKey], int]) -> list[Row]:
-    return [
-        {"sku": key[0], "location": key[1], "requested": quantity, "available": supply(key)}
-        for key, quantity in wanted.items()
-        if supply(key) < quantity
-    ]
-
-
-def check_enough(
-    wanted: Quantities, supply: Callable[[LevelKey], int], code: str = "insufficient_stock"
-) -> None:
-    if short := shortages(wanted, supply):
-        raise Rejection(code, shortages=short)
-
-
-def check_within(wanted: Quantities, left: Quantities) -> None:
-    check_enough(wanted, lambda key: left.get(key, 0), "quantity_exceeded")
-
-
-def check_version(row: Row, version: int | None) -> None:
-    if version not in (None, row.get("version", 0)):
-        raise Rejection("stale_version", current=row.get("version", 0))

@@ -10,33 +10,26 @@ from hashlib import sha256
 from attrs import evolve
 
 from distinv.model import EPOCH, MAIN, Line
+from distinv.testing.reference import protocol_3
 from distinv.testing.reference.counting import (
-    add_count,
     book,
     count_line,
-    count_moment,
-    movement_moment,
+    count_occurrence,
+    movement_occurrence,
+    note_applied,
     note_count,
     revise_open_lines,
     superseded,
     uncounted,
 )
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
-from distinv.testing.reference.shelf import applied, compared, settle
+from distinv.testing.reference.quantities import LevelKey, Lines, Quantities, negated
+from distinv.testing.reference.rejections import Rejection, find
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.shelf import Outcome, applied, compared, settle
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
-from distinv.testing.reference.state import (
-    LevelKey,
-    Lines,
-    Moment,
-    Quantities,
-    Rejection,
-    Row,
-    State,
-    find,
-    level_row,
-    matching,
-    negated,
-)
+from distinv.testing.reference.state import PastLevels, State, level_row
+from distinv.testing.reference.timeline import UNDATED, Occurrence
 from distinv.wire.versions import Since
 
 
@@ -58,6 +51,7 @@ def receive(state: State, lines: Lines, location: str = MAIN) -> None:
 
 
 def _draw_shipment(draw: Draw, state: State) -> Row:
+    """Draw an order, which sometimes empties a location."""
     location = draw.location()
     if everything := draw.one([], [], [], _all_available(state, location)):
         return {"lines": everything, "location": location}
@@ -73,7 +67,7 @@ def ship(
     split: bool = True,
     keep: int = 0,
 ) -> None:
-    taken = allocate(state, lines, location, locations, split, keep, movement_moment(state))
+    taken = allocate(state, lines, location, locations, split, keep, movement_occurrence(state))
     book(state, negated(taken))
 
 
@@ -88,12 +82,14 @@ COMMANDS["purchase"] = evolve(COMMANDS["ship"], implied={"reason": "sold"})
     reason="correction",
 )
 def adjust(state: State, lines: Lines, location: str = MAIN) -> None:
+    """Add or remove units. Unlike a sale, a removal may take units that backorders wait for."""
     deltas = state.known_sums(lines, location)
     state.check_free(uncounted(state, negated(deltas)))
     book(state, deltas)
 
 
 def _draw_new_level(draw: Draw, state: State) -> Row:
+    """Draw a new quantity with a precondition that may fail, sometimes as a physical count."""
     row = state.level((draw.sku(), draw.location()))
     conditions: list[Row] = [
         {"force": True},
@@ -103,9 +99,9 @@ def _draw_new_level(draw: Draw, state: State) -> Row:
         {"if_on_hand": 3},
     ]
     arguments = {"sku": row["sku"], "location": row["location"], "quantity": draw.one(*range(10))}
-    count: Row = {"reason": "count"}
-    dated = count | {"occurred_at": draw.time(state)}
-    return arguments | draw.one(*conditions) | draw.one({}, count, dated)
+    as_count: Row = {"reason": "count"}
+    as_dated_count = as_count | {"occurred_at": draw.time(state)}
+    return arguments | draw.one(*conditions) | draw.one({}, as_count, as_dated_count)
 
 
 @command(_draw_new_level, reason="correction")
@@ -118,35 +114,62 @@ def set_on_hand(
     if_on_hand: int | None = None,
     force: bool = False,
 ) -> None:
+    """Replace the quantity on hand. With the reason "count", the quantity is a physical count."""
     row = level(state, sku, location)
-    if if_version not in (None, row["version"]) or if_on_hand not in (None, row["on_hand"]):
+    if if_version is not None and if_version != row["version"]:
+        raise Rejection("stale_version", current=row)
+    if if_on_hand is not None and if_on_hand != row["on_hand"]:
         raise Rejection("stale_version", current=row)
     key = sku, location
-    at = count_moment(state) if state.about["reason"] == "count" else Moment(0)
-    is_by_rule = at.seq and state.protocol >= Since.ONE_COUNT_RULE
-    line = count_line(sku, quantity, row["on_hand"])
-    line = compared(state, key, line, at) if is_by_rule else line
-    if at.seq:
+    line = count_line(sku, quantity, expected=row["on_hand"])
+    occurrence = count_occurrence(state) if state.about["reason"] == "count" else UNDATED
+    if occurrence.is_dated and state.protocol >= Since.ONE_COUNT_RULE:
+        _set_by_count_rule(state, key, line, occurrence)
+    else:
+        _overwrite(state, key, line, occurrence)
+
+
+def _set_by_count_rule(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> None:
+    """Apply a count so that the movements after it are kept. A later count supersedes it."""
+    line = compared(state, key, line, occurrence)
+    outcome = _book_new_quantity(state, key, line, occurrence)
+    if line["superseded"]:
+        state.effects.superseded.append(line)
+    settle(state, {key: outcome})
+
+
+def _overwrite(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> None:
+    """Set a level regardless of its history, which supersedes its lines in open stocktakes."""
+    _book_new_quantity(state, key, line, occurrence)
+    state.effects.occurrences[key] = Occurrence(state.seq)
+    if occurrence.is_dated:  # Protocol 3 treated a count like this too.
+        protocol_3.add_count(state, key, occurrence)
+
+    def supersede(line_key: LevelKey, open_line: Row, counted: Occurrence) -> Row:
+        return superseded(open_line) if line_key == key else open_line
+
+    revise_open_lines(state, supersede)
+
+
+def _book_new_quantity(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> Outcome:
+    """Book the variance of a `set_on_hand`, unless that would take reserved units."""
+    if occurrence.is_dated:
         note_count(state, key)
-        state.effects.counted.add(key)
-        state.effects.unmoved.append((0, {key: 1}))
-    result = applied(state, key, line, at)
-    state.check_free({key: -result.delta})
-    state.remember(key, *result.events)
-    state.move({key: result.delta})
-    if is_by_rule:
-        state.effects.superseded += [line] if line["superseded"] else []
-        settle(state, {key: result})
-        return
-    state.effects.moments[key] = Moment(state.seq)
-    add_count(state, key, at)
-    revise_open_lines(state, lambda each, line, _: superseded(line) if each == key else line)
+        note_applied(state, [key])
+    outcome = applied(state, key, line, occurrence)
+    state.check_free({key: -outcome.delta})
+    state.remember(key, *outcome.events)
+    state.move({key: outcome.delta})
+    return outcome
 
 
 def _draw_transfer(draw: Draw, state: State) -> Row:
+    """Draw a transfer, which often empties its source."""
     source = draw.location()
-    destination = draw.one(*[each for each in draw.locations if each != source])
-    lines = draw.one([], _all_available(state, source)) or draw.lines()
+    destination = draw.one(*[name for name in draw.locations if name != source])
+    lines = draw.one([], _all_available(state, source))
+    if not lines:
+        lines = draw.lines()
     return {"lines": lines, "source": source, "destination": destination}
 
 
@@ -157,55 +180,80 @@ def transfer(state: State, lines: Lines, source: str, destination: str) -> None:
     state.check_free(uncounted(state, wanted))
     deltas: Quantities = {}
     for (sku, _), quantity in wanted.items():
-        deltas |= {(sku, source): -quantity, (sku, destination): quantity}
+        deltas[sku, source] = -quantity
+        deltas[sku, destination] = quantity
     book(state, deltas)
 
 
 # --- queries ----------------------------------------------------------------------------------
 
 
-def _limit(state: State, point: int | datetime) -> tuple[str, int]:
-    """Return the field that a seq or time limits, "seq" or "at", and its highest value."""
-    if isinstance(point, int):
-        if not state.archived_to <= point <= state.seq or point in state.skipped:
-            raise Rejection("invalid_request")
-        return "seq", point
-    time_us = (point - EPOCH) // timedelta(microseconds=1)
+def _checked_seq(state: State, seq: int) -> int:
+    """Return a seq that a query names, or reject it if it is archived, skipped or in the future."""
+    if not state.archived_to <= seq <= state.seq or seq in state.skipped:
+        raise Rejection("invalid_request")
+    return seq
+
+
+def _checked_time_us(state: State, time: datetime) -> int:
+    """Return a time that a query names in microseconds, or reject it if it is archived."""
+    time_us = (time - EPOCH) // timedelta(microseconds=1)
     if time_us < state.archived_to_us:
         raise Rejection("invalid_request")
-    return "at", time_us
+    return time_us
+
+
+def _is_done_by(past: PastLevels, seq: int) -> bool:
+    """Return whether a change had been made when the command at `seq` ended."""
+    if past.is_expiry:
+        return past.seq < seq  # An expiry has the seq of the command before it.
+    return past.seq <= seq
 
 
 def _levels_at(state: State, point: int | datetime | None) -> dict[LevelKey, Row]:
+    """Return the levels as they were at a seq or a time, or as they are now for None."""
     if point is None:
         return state.levels
-    field, most = _limit(state, point)
+    if isinstance(point, int):
+        seq = _checked_seq(state, point)
+        changes = [past for past in state.past if _is_done_by(past, seq)]
+    else:
+        time_us = _checked_time_us(state, point)
+        changes = [past for past in state.past if past.time_us <= time_us]
     rows: dict[LevelKey, Row] = {}
-    for each in state.past:
-        # An expiry has the seq of the command before it.
-        if (each.seq + each.is_expiry if field == "seq" else each.time_us) <= most:
-            rows |= each.rows
+    for change in changes:
+        rows |= change.rows
     return rows
 
 
 def _draw_at(draw: Draw, state: State) -> int | datetime | None:
     """Draw `at`, unless the history is of an older protocol, where only `on_hand` is exact."""
-    is_old = any(each.rows and each.protocol < Since.ORDERS for each in state.past)
-    return None if is_old else draw.point(state)
+    if any(past.rows and past.protocol < Since.ORDERS for past in state.past):
+        return None
+    return draw.point(state)
+
+
+def _is_in_catalog(state: State, sku: str, location: str) -> bool:
+    return sku in state.items and location in state.locations
 
 
 def _draw_level(draw: Draw, state: State) -> Row:
-    key = draw.sku(), draw.location()
+    sku = draw.sku()
+    location = draw.location()
+    point = None
     # Whether a name was known at an earlier time is defined only if it has had stock.
-    is_defined = key in state.levels or (key[0] in state.items and key[1] in state.locations)
-    return {"sku": key[0], "location": key[1], "at": _draw_at(draw, state) if is_defined else None}
+    if (sku, location) in state.levels or _is_in_catalog(state, sku, location):
+        point = _draw_at(draw, state)
+    return {"sku": sku, "location": location, "at": point}
 
 
 @query(_draw_level)
 def level(state: State, sku: str, location: str = MAIN, at: int | datetime | None = None) -> Row:
+    """Return a level, now or in the past. The item or location of a past level may be gone."""
+    key = sku, location
     if at is None:
-        state.check_known([(sku, location)])
-    return _levels_at(state, at).get((sku, location)) or level_row((sku, location))
+        state.check_known([key])
+    return _levels_at(state, at).get(key) or level_row(key)
 
 
 @query(lambda draw, state: {"keys": [(draw.sku(), draw.location()) for _ in range(2)]})
@@ -226,16 +274,26 @@ def available(
     locations: Sequence[str] | None = None,
     keep: int = 0,
 ) -> int:
-    keys = [(sku, name) for name in ([location] if location else locations or state.locations)]
+    """Return the units that an order could get from the given locations, by default from all."""
+    if location:
+        names = [location]
+    elif locations:
+        names = list(dict.fromkeys(locations))
+    else:
+        names = list(state.locations)
+    keys = [(sku, name) for name in names]
     state.check_known(keys)
-    return sum(state.for_sale(key, keep) for key in {*keys})
+    return sum(state.for_sale(key, keep) for key in keys)
 
 
 def _draw_listing(draw: Draw, state: State) -> Row:
     location = draw.one(None, draw.location())
-    is_defined = location in (None, *state.locations, *(name for _, name in state.levels))
-    at = _draw_at(draw, state) if is_defined else None
-    return draw.prefix() | {"location": location, "below": draw.one(None, 3), "at": at}
+    used_locations = [name for _, name in state.levels]
+    point = None
+    # Whether a location was known at an earlier time is defined only if it has had stock.
+    if location is None or location in state.locations or location in used_locations:
+        point = _draw_at(draw, state)
+    return draw.prefix() | {"location": location, "below": draw.one(None, 3), "at": point}
 
 
 @query(_draw_listing)
@@ -246,15 +304,22 @@ def list_levels(
     below: int | None = None,
     at: int | datetime | None = None,
 ) -> list[Row]:
+    """Return the levels that have been used and match the filters, by SKU and location."""
     if location is not None and at is None:
         find(state.locations, location, "unknown_location")
-    return [
-        row
-        for (sku, name), row in sorted(_levels_at(state, at).items())
-        if sku.startswith(prefix) and location in (None, name)
-        if row["on_hand"] or row["waiting"] or (sku in state.items and name in state.locations)
-        if below is None or row["available"] < below
-    ]
+    by_key = _levels_at(state, at)
+    rows = [by_key[key] for key in sorted(by_key) if _is_listed(state, by_key[key])]
+    rows = [row for row in matching(rows, location=location) if row["sku"].startswith(prefix)]
+    if below is not None:
+        rows = [row for row in rows if row["available"] < below]
+    return rows
+
+
+def _is_listed(state: State, row: Row) -> bool:
+    """Return whether listings show a level. An empty one goes with its item or location."""
+    if row["on_hand"] or row["waiting"]:
+        return True
+    return _is_in_catalog(state, row["sku"], row["location"])
 
 
 def _draw_ledger(draw: Draw, state: State) -> Row:
@@ -268,14 +333,24 @@ def ledger(
     until: int | datetime | None = None,
     **filters: str | None,
 ) -> list[Row]:
-    field, most = _limit(state, state.seq if until is None else until)
+    """Return the ledger entries that match the filters, up to a seq or a time."""
     entries = [entry for effects in state.history.values() for entry in effects.entries]
-    entries = [entry for entry in entries if entry[field] <= most]
-    return matching(entries[::-1] if newest_first else entries, **filters)
+    if until is None:
+        until = state.seq
+    if isinstance(until, int):
+        seq = _checked_seq(state, until)
+        entries = [entry for entry in entries if entry["seq"] <= seq]
+    else:
+        time_us = _checked_time_us(state, until)
+        entries = [entry for entry in entries if entry["at"] <= time_us]
+    if newest_first:
+        entries.reverse()
+    return matching(entries, **filters)
 
 
 @query()
 def digest(state: State) -> Row:
+    """Return a fingerprint of each item's total stock on hand."""
     on_hand: dict[str, int] = {}
     for (sku, _), row in state.levels.items():
         on_hand[sku] = on_hand.get(sku, 0) + row["on_hand"]

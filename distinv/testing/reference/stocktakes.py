@@ -1,42 +1,41 @@
-"""Stocktakes in the reference model."""
+"""Stocktakes in the reference model.
+
+Recording a line compares the counted quantity with the stock at the time of the count. Applying the
+stocktake later adds the difference, called the *variance*, so that sales in between are kept. A
+line is *superseded* once a newer figure for its level exists, and then changes nothing.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
+from distinv.testing.reference import protocol_3
 from distinv.testing.reference.counting import (
-    add_count,
     count_line,
-    count_moment,
-    expecting,
+    count_occurrence,
     is_counted,
-    movement_moment,
+    movement_occurrence,
+    note_applied,
     note_count,
     put_count,
     put_lines,
-    revise_open_lines,
-    superseded,
 )
 from distinv.testing.reference.declarations import Draw, command, query
-from distinv.testing.reference.reservations import end
-from distinv.testing.reference.shelf import applied, compared, last_of, settle
-from distinv.testing.reference.state import (
+from distinv.testing.reference.quantities import (
     LevelKey,
     Lines,
-    Moment,
-    Rejection,
-    Row,
-    State,
-    check_enough,
-    check_version,
-    find,
-    matching,
+    Quantities,
     negated,
     quantities_of,
     sums,
 )
-from distinv.testing.reference.stock import level, list_levels
+from distinv.testing.reference.rejections import Rejection, check_enough, check_version, find
+from distinv.testing.reference.reservations import end
+from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.shelf import Outcome, applied, compared, last_of, settle
+from distinv.testing.reference.state import Recording, State
+from distinv.testing.reference.stock import list_levels
 from distinv.wire.versions import Since
 
 
@@ -55,64 +54,81 @@ def open_count(state: State, location: str = MAIN) -> Row:
         "state": "open",
         "created_at": state.time_us,
         "reference": state.about["reference"],
+        "lines": [],
     }
-    return put_count(state, row | {"lines": []}, [])
+    return put_count(state, row, reported=[])
 
 
 def _draw_recording(draw: Draw, state: State) -> Row:
     """Draw either arbitrary quantities, or one that is close to the books."""
-    number, sku = draw.id(state.counts), draw.sku()
-    on_hand = state.level((sku, state.counts.get(number, {}).get("location", MAIN)))["on_hand"]
+    count = draw.id(state.counts)
+    sku = draw.sku()
+    stocktake = state.counts.get(count, {"location": MAIN})
+    on_hand = state.on_hand((sku, stocktake["location"]))
     close = [Line(sku, max(0, on_hand + draw.one(-2, -1, 0, 1, 3)))]
     lines = draw.one(close, draw.lines((0, 0, 1, 2, 4, 9)))
-    return {"count": number, "lines": lines} | draw.one({}, {}, {"add": True})
+    return {"count": count, "lines": lines} | draw.one({}, {}, {"add": True})
 
 
 @command(_draw_recording, after="open_count")
 def record_count(state: State, count: int, lines: Lines, add: bool = False) -> list[Row]:
-    row = _open_count(state, count)
-    new = []
-    for (sku, location), counted in sorted(sums(lines, row["location"]).items()):
-        expected = level(state, sku, location)["on_hand"]
-        if add and (found := matching(row["lines"], sku=sku)):
-            _check_unit(state, count, sku)
-            if found[0]["superseded"]:
-                raise Rejection("rejected")
-            new.append(found[0] | {at: found[0][at] + counted for at in ("counted", "variance")})
-            continue
-        unit, scale = state.unit(sku)
-        state.counted_in[count, sku] = unit if state.protocol >= Since.UNITS else None, scale
-        state.counted_at[count, sku] = count_moment(state)
-        state.entered_in[count, sku] = state.protocol
-        key, line = (sku, location), count_line(sku, counted, expected)
-        if state.protocol >= Since.ONE_COUNT_RULE:
-            new.append(compared(state, key, line, count_moment(state)))
+    """Record counted quantities. They replace the lines of their SKUs, unless `add` is set."""
+    stocktake = _open_stocktake(state, count)
+    old_lines = {line["sku"]: line for line in stocktake["lines"]}
+    new_lines = []
+    for (sku, location), counted in sorted(sums(lines, stocktake["location"]).items()):
+        state.check_known([(sku, location)])
+        if add and sku in old_lines:
+            new_lines.append(_add_to_line(state, count, old_lines[sku], counted))
         else:
-            new.append(line | {"superseded": is_counted(state, key, movement_moment(state))})
-    for line in new:
-        note_count(state, (line["sku"], row["location"]))
-    put_lines(state, row, new)
-    return new
+            new_lines.append(_record_line(state, count, (sku, location), counted))
+    for line in new_lines:
+        note_count(state, (line["sku"], stocktake["location"]))
+    put_lines(state, stocktake, new_lines)
+    return new_lines
+
+
+def _add_to_line(state: State, count: int, line: Row, more: int) -> Row:
+    """Return a line with the units of another shelf. The line keeps the time of its first shelf."""
+    _check_unit(state, count, line["sku"])
+    if line["superseded"]:
+        raise Rejection("rejected")  # The new units would be ignored together with the old ones.
+    return line | {"counted": line["counted"] + more, "variance": line["variance"] + more}
+
+
+def _record_line(state: State, count: int, key: LevelKey, counted: int) -> Row:
+    """Note how and when a level was counted, and return its line."""
+    sku, _ = key
+    occurrence = count_occurrence(state)
+    state.recordings[count, sku] = Recording(state.unit(sku), occurrence, state.protocol)
+    line = count_line(sku, counted, expected=state.on_hand(key))
+    if state.protocol >= Since.ONE_COUNT_RULE:
+        return compared(state, key, line, occurrence)
+    # Earlier protocols compared even a back-dated count with the present stock.
+    return line | {"superseded": is_counted(state, key, movement_occurrence(state))}
 
 
 def _draw_removal(draw: Draw, state: State) -> Row:
-    number = draw.id(state.counts)
-    skus = [line["sku"] for line in state.counts.get(number, {}).get("lines", ())]
-    return {"count": number, "skus": [draw.one(*skus * 3, draw.sku()) for _ in range(2)]}
+    """Draw two SKUs, which usually have lines in the stocktake."""
+    count = draw.id(state.counts)
+    stocktake = state.counts.get(count, {"lines": []})
+    likely_skus = [line["sku"] for line in stocktake["lines"]] * 3
+    return {"count": count, "skus": [draw.one(*likely_skus, draw.sku()) for _ in range(2)]}
 
 
 @command(_draw_removal, after="record_count")
 def remove_from_count(state: State, count: int, skus: Sequence[str]) -> None:
-    row = _open_count(state, count)
-    kept = {line["sku"]: line for line in row["lines"]}
-    removed = [find(kept, sku, "not_found") for sku in sorted({*skus})]
-    put_count(state, row | {"lines": [kept[sku] for sku in kept if sku not in skus]}, removed)
+    stocktake = _open_stocktake(state, count)
+    lines = {line["sku"]: line for line in stocktake["lines"]}
+    removed = [find(lines, sku, "not_found") for sku in sorted(set(skus))]
+    kept = [line for sku, line in lines.items() if sku not in skus]
+    put_count(state, stocktake | {"lines": kept}, reported=removed)
 
 
 def _draw_application(draw: Draw, state: State) -> Row:
-    number = draw.id(state.counts)
-    version = state.counts.get(number, {}).get("version", 1)
-    arguments = {"count": number, "on_shortage": draw.one("release_held", "reject")}
+    count = draw.id(state.counts)
+    version = state.counts.get(count, {"version": 1})["version"]
+    arguments = {"count": count, "on_shortage": draw.one("release_held", "reject")}
     return arguments | draw.one({}, {}, {}, {"if_version": version}, {"if_version": version - 1})
 
 
@@ -120,98 +136,139 @@ def _draw_application(draw: Draw, state: State) -> Row:
 def apply_count(
     state: State, count: int, on_shortage: str = "reject", if_version: int | None = None
 ) -> None:
-    row = _open_count(state, count)
-    check_version(row, if_version)
-    if changed := [new for old in row["lines"] if (new := _upgraded(state, row, old)) != old]:
-        put_lines(state, row, changed)
-        row = state.counts[count]
-    lines = matching(row["lines"], superseded=False)
-    variances = {(line["sku"], row["location"]): line["variance"] for line in lines}
+    """Add the variances of a stocktake to the stock, and end the stocktake."""
+    check_version(_open_stocktake(state, count), if_version)
+    _upgrade_lines(state, state.counts[count])
+    stocktake = state.counts[count]
+    valid_lines = matching(stocktake["lines"], superseded=False)
+    superseded_lines = matching(stocktake["lines"], superseded=True)
+    variances = {(line["sku"], stocktake["location"]): line["variance"] for line in valid_lines}
     state.check_known(variances)
     for sku, _ in variances:
         _check_unit(state, count, sku)
-    missing = negated(variances)
+    _free_missing_units(state, negated(variances), on_shortage)
+
+    booked_lines = list(valid_lines)
+    if state.protocol >= Since.ONE_COUNT_RULE:
+        # A superseded count enters the history too, and applies if the newer figure is reversed.
+        booked_lines += [line for line in superseded_lines if _is_usable(state, stocktake, line)]
+    outcomes = _book_lines(state, stocktake, booked_lines)
+    put_count(state, stocktake | {"state": "applied"}, reported=superseded_lines)
+    state.effects.superseded += superseded_lines
+    if state.protocol >= Since.ONE_COUNT_RULE:
+        settle(state, outcomes)
+    else:
+        protocol_3.settle_stocktake(state, count, variances)
+
+
+def _free_missing_units(state: State, missing: Quantities, on_shortage: str) -> None:
+    """Make sure that no reservation relies on units that a stocktake found missing, or reject.
+
+    Held reservations may be released for this, newest first. Committed ones never are.
+    """
 
     def uncommitted(key: LevelKey) -> int:
-        return int(state.level(key)["on_hand"] - state.level(key)["committed"])
+        return int(state.on_hand(key) - state.level(key)["committed"])
 
-    if state.protocol >= Since.ORDERS:  # Commitments are blamed only where there are some.
-        without = {key: each for key, each in missing.items() if not state.level(key)["committed"]}
-        check_enough(without, uncommitted)
+    if state.protocol >= Since.ORDERS:  # The error blames commitments only where there are some.
+        without_commitments = {
+            key: units for key, units in missing.items() if not state.level(key)["committed"]
+        }
+        check_enough(without_commitments, uncommitted)
     check_enough(missing, uncommitted, "count_below_committed")
     if on_shortage == "release_held":
-        for held in sorted(state.held(), key=lambda each: -each["id"]):
+        for held in sorted(state.held(), key=lambda row: row["id"], reverse=True):
             if any(state.free(key) < missing.get(key, 0) for key in quantities_of(held["lines"])):
                 end(state, held, "released")
     state.check_free(missing)
-    is_by_rule, outcomes = state.protocol >= Since.ONE_COUNT_RULE, {}
-    outdated = matching(row["lines"], superseded=True)
-    for line in lines + [each for each in outdated if is_by_rule and _comparable(state, row, each)]:
-        key = line["sku"], row["location"]
-        outcomes[key] = applied(state, key, line, state.counted_at[count, key[0]])
-        state.remember(key, *outcomes[key].events)
-        state.move({key: outcomes[key].delta})
-    state.effects.counted |= outcomes.keys()
-    state.effects.unmoved.append((0, dict.fromkeys(outcomes, 1)))
-    put_count(state, row | {"state": "applied"}, outdated)
-    state.effects.superseded += outdated
-    if is_by_rule:
-        settle(state, outcomes)
+
+
+def _book_lines(state: State, stocktake: Row, lines: list[Row]) -> dict[LevelKey, Outcome]:
+    """Enter counted lines in the history and the ledger, and return their effect on each level."""
+    outcomes = {}
+    for line in lines:
+        key = line["sku"], stocktake["location"]
+        recording = state.recordings[stocktake["id"], line["sku"]]
+        outcome = applied(state, key, line, recording.occurrence)
+        state.remember(key, *outcome.events)
+        state.move({key: outcome.delta})
+        outcomes[key] = outcome
+    note_applied(state, list(outcomes))
+    return outcomes
+
+
+def _upgrade_lines(state: State, stocktake: Row) -> None:
+    """Compare the lines from before an upgrade again, where protocol 4 may judge them otherwise."""
+    if state.protocol < Since.ONE_COUNT_RULE:
         return
-    for key in variances:
-        add_count(state, key, state.counted_at[count, key[0]])
-        state.effects.moments[key] = Moment(state.seq, is_variance=True)
-
-    def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
-        if key not in variances:
-            return line
-        is_earlier = counted.seq < state.counted_at[count, key[0]].seq
-        return superseded(line) if is_earlier else expecting(line, variances[key])
-
-    revise_open_lines(state, revise)
-
-
-def _upgraded(state: State, count: Row, line: Row) -> Row:
-    """Compare a line of protocol 3 again if it is superseded, or may be back-dated."""
-    own = count["id"], line["sku"]
-    at, is_old = (
-        state.counted_at[own],
-        state.entered_in[own] < Since.ONE_COUNT_RULE <= state.protocol,
-    )
-    is_prompt = at.seq in state.history and state.history[int(at.seq)].time_us == at.time_us
-    if is_old and (line["superseded"] or not is_prompt) and _comparable(state, count, line):
-        return compared(state, (line["sku"], count["location"]), line, at)
-    return line
+    changed = []
+    for line in stocktake["lines"]:
+        recording = state.recordings[stocktake["id"], line["sku"]]
+        if _may_be_misjudged(state, line, recording) and _is_usable(state, stocktake, line):
+            key = line["sku"], stocktake["location"]
+            upgraded = compared(state, key, line, recording.occurrence)
+            if upgraded != line:
+                changed.append(upgraded)
+    if changed:
+        put_lines(state, stocktake, changed)
 
 
-def _comparable(state: State, count: Row, line: Row) -> bool:
-    """Return whether a line has a moment of its own, and its level exists in the same unit."""
-    sku, location = line["sku"], count["location"]
-    at, last = (
-        state.counted_at[count["id"], sku],
-        last_of(state.applied_counts.get((sku, location), ())),
-    )
-    if not at.seq or sku not in state.items or location not in state.locations:
+def _may_be_misjudged(state: State, line: Row, recording: Recording) -> bool:
+    """Return whether a line is from before protocol 4, and is superseded or may be back-dated."""
+    if recording.protocol >= Since.ONE_COUNT_RULE:
         return False
-    is_tied = last and last[:3] == (at.time_us, at.seq, at.step)
-    return not is_tied and state.counted_in[count["id"], sku] == state.unit(sku)
+    if line["superseded"]:
+        return True
+    recording_command = state.history.get(int(recording.occurrence.seq))
+    if recording_command is None:
+        return True  # The command is archived, so its time cannot be compared with the count's.
+    return recording_command.time_us != recording.occurrence.time_us
+
+
+def _is_usable(state: State, stocktake: Row, line: Row) -> bool:
+    """Return whether the count rule can place a line in the history of its level.
+
+    The line needs a date of its own, and the level must still exist in the same unit.
+    """
+    sku = line["sku"]
+    location = stocktake["location"]
+    recording = state.recordings[stocktake["id"], sku]
+    occurrence = recording.occurrence
+    if not occurrence.is_dated:
+        return False
+    if sku not in state.items or location not in state.locations:
+        return False
+    if recording.unit != state.unit(sku):
+        return False
+    last = last_of(state.applied_counts.get((sku, location), ()))
+    if last is None:
+        return True
+    # Protocol 3 gave all counts of one command the same date, so their order is unknown.
+    return last.when != (occurrence.time_us, occurrence.seq) or last.step != occurrence.step
 
 
 @command(_draw_count, after="open_count")
 def discard_count(state: State, count: int) -> None:
-    put_count(state, _open_count(state, count) | {"state": "discarded"}, [])
+    stocktake = _open_stocktake(state, count)
+    put_count(state, stocktake | {"state": "discarded"}, reported=[])
 
 
-def _open_count(state: State, count: int) -> Row:
-    row = get_count(state, count)
-    if row["state"] != "open":
+def _open_stocktake(state: State, count: int) -> Row:
+    """Return a stocktake, or reject if it has already been applied or discarded."""
+    stocktake = get_count(state, count)
+    if stocktake["state"] != "open":
         raise Rejection("already_exists")
-    return row
+    return stocktake
 
 
 def _check_unit(state: State, count: int, sku: str) -> None:
-    unit, scale = state.unit(sku)
-    if state.counted_in[count, sku] not in ((unit, scale), (None, scale)):
+    """Reject if an item's unit has changed since its line was recorded."""
+    recording = state.recordings[count, sku]
+    if recording.protocol >= Since.UNITS:
+        has_changed = recording.unit != state.unit(sku)
+    else:  # These protocols stored only the scale with a line.
+        has_changed = recording.unit.scale != state.unit(sku).scale
+    if has_changed:
         raise Rejection("stale_version", current=state.items[sku]["version"])
 
 
@@ -225,14 +282,14 @@ def get_count(state: State, count: int) -> Row:
 
 @query()
 def list_counts(state: State) -> list[Row]:
+    """Return all stocktakes, without their lines."""
     return [row | {"lines": []} for row in state.counts.values()]
 
 
 @query(lambda draw, state: _draw_count(draw, state) | draw.prefix())
 def list_uncounted(state: State, count: int, prefix: str = "") -> list[Row]:
-    row = get_count(state, count)
-    return [
-        each
-        for each in list_levels(state, prefix, row["location"])
-        if each["on_hand"] and not matching(row["lines"], sku=each["sku"])
-    ]
+    """Return the levels at a stocktake's location that have stock but no line yet."""
+    stocktake = get_count(state, count)
+    counted_skus = {line["sku"] for line in stocktake["lines"]}
+    levels = list_levels(state, prefix, stocktake["location"])
+    return [level for level in levels if level["on_hand"] and level["sku"] not in counted_skus]

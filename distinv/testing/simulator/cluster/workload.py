@@ -10,7 +10,7 @@ from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.testing.reference.reversals import draw_exchange
-from distinv.testing.reference.state import matching
+from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
 
 SKUS = ("apple", "Äpfel", "bolt")
