@@ -1,0 +1,26 @@
+"""The machinery behind the `shop` fixture. The tests can be read without it.
+
+ways.py     the ways in, and the marks that choose among them
+shops.py    a store or three servers, and their faults
+tills.py    one asynchronous interface for every way in
+network.py  lost replies and partitions
+disk.py     power failures
+"""
+
+from machinery.ways import (
+    ASYNC_CLIENTS,
+    CLUSTERS,
+    ELECTING_CLUSTERS,
+    SERVERS,
+    SOON,
+    through,
+)
+
+__all__ = [
+    "ASYNC_CLIENTS",
+    "CLUSTERS",
+    "ELECTING_CLUSTERS",
+    "SERVERS",
+    "SOON",
+    "through",
+]

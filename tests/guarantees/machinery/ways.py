@@ -1,0 +1,27 @@
+"""The ways in to an inventory, and the marks that choose among them."""
+
+from __future__ import annotations
+
+import pytest
+
+ASYNC_CLIENTS = ("asyncio", "trio", "shared-log")
+"""`distinv.InventoryClient`. For "shared-log", it runs on asyncio, and the servers elect nobody."""
+
+BLOCKING_CLIENTS = ("blocking-borrowed", "blocking-in-loop")
+"""`distinv.sync.InventoryClient`. The caller borrows the socket, or the call runs in the loop."""
+
+CLUSTERS = (*ASYNC_CLIENTS, *BLOCKING_CLIENTS, "http")
+ELECTING_CLUSTERS = tuple(way for way in CLUSTERS if way != "shared-log")
+
+SERVERS = ASYNC_CLIENTS
+"""Each way in which a server can run, for a test whose outcome does not depend on the client."""
+
+EVERY_WAY = ("store", *CLUSTERS)
+
+SOON = 0.2
+"""The timeout of a call that cannot succeed, in seconds of virtual time."""
+
+
+def through(*ways: str) -> pytest.MarkDecorator:
+    """Run a test only through these ways in. Without this mark, it runs through all of them."""
+    return pytest.mark.parametrize("way", ways)

@@ -1,0 +1,73 @@
+"""Durable.
+
+An acknowledged command is on the disks of a majority of the servers. It survives even if all of
+them lose power, provided that the disks honor syncs.
+
+In these tests, a power failure discards every write that was not synced.
+"""
+
+import pytest
+from machinery import SERVERS, SOON, through
+
+from distinv import InventoryStore, OutcomeUnknown, Unavailable
+
+pytestmark = pytest.mark.anyio
+
+
+async def test_acknowledged_command_survives_a_power_failure(shop):
+    await shop.till.ship({"MUG": 1})
+
+    await shop.lose_power()
+    await shop.start()
+
+    assert await shop.till.available("MUG") == 4
+
+
+@through(*SERVERS)
+async def test_acknowledged_command_survives_without_the_server_that_acknowledged_it(shop):
+    server = await shop.server_of(shop.till)
+    await shop.till.ship({"MUG": 1})
+
+    await shop.lose_power()
+    await shop.start(*shop.servers_except(server))
+
+    assert await shop.till.available("MUG") == 4
+
+
+@through(*SERVERS)
+async def test_server_acknowledges_no_command_that_is_only_on_its_own_disk(shop):
+    shop.cut_off(await shop.server_of(shop.till), shop.till)
+
+    with pytest.raises((Unavailable, OutcomeUnknown)):
+        await shop.till.ship({"MUG": 1}, timeout=SOON)
+
+
+@through("store", "asyncio", "shared-log")
+async def test_backup_survives_a_power_failure(shop, disk, tmp_path):
+    backups = tmp_path / "backups"
+    backups.mkdir()
+    await shop.till.ship({"MUG": 1})
+
+    await shop.back_up(backups / "monday")
+    disk.restore(backups, disk.image(backups))
+
+    assert (backups / "monday").exists()
+    with InventoryStore(backups / "monday") as backup:
+        assert backup.available("MUG") == 4
+
+
+@through("store", "asyncio", "shared-log")
+async def test_backup_gets_its_name_only_after_its_content_is_synced(shop, disk, tmp_path):
+    """Otherwise, a power failure could leave a partial file that looks like a backup."""
+    backup = tmp_path / "monday"
+    contents_under_the_name = set()
+
+    def look_at_the_backup():
+        if backup.exists():
+            contents_under_the_name.add(disk.synced_content(backup))
+
+    disk.before_each_sync = look_at_the_backup
+    await shop.back_up(backup)
+    look_at_the_backup()
+
+    assert contents_under_the_name == {backup.read_bytes()}

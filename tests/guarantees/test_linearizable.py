@@ -1,0 +1,61 @@
+"""Linearizable.
+
+All commands take effect in a single order, and each client's commands take effect in the order in
+which it sent them. By default, a read sees everything acknowledged before it started.
+"""
+
+import pytest
+from machinery import ASYNC_CLIENTS, CLUSTERS, SOON, through
+
+from distinv import Unavailable
+
+pytestmark = pytest.mark.anyio
+
+
+async def test_concurrent_commands_take_effect_in_a_single_order(shop):
+    tills = [shop.till, await shop.open_till(), await shop.open_till()]
+
+    sales = [shop.begin(till.ship({"MUG": 1})) for till in tills]
+    receipts = sorted([await sale for sale in sales], key=lambda receipt: receipt.seq)
+
+    assert [receipt.levels[0].on_hand for receipt in receipts] == [4, 3, 2]
+
+
+@through(*ASYNC_CLIENTS)
+async def test_commands_of_one_client_keep_their_order_across_a_crash(shop):
+    """The other ways in wait for each reply before they can send the next command."""
+    server = await shop.server_of(shop.till)
+    deliveries = []
+    for quantity in range(1, 7):
+        deliveries.append(await shop.send(shop.till.receive({"MUG": quantity})))
+        if quantity == 3:
+            await shop.crash(server)
+
+    seqs = [(await delivery).seq for delivery in deliveries]
+
+    assert seqs == sorted(seqs)
+    assert await shop.till.available("MUG") == 5 + 21
+
+
+async def test_read_sees_what_was_acknowledged_to_another_till(shop):
+    other_till = await shop.open_till()
+
+    await other_till.ship({"MUG": 1})
+
+    assert await shop.till.available("MUG") == 4
+
+
+@through(*CLUSTERS)
+async def test_read_fails_rather_than_miss_an_acknowledged_command(shop):
+    other_till = await shop.open_till()
+    shop.cut_off(await shop.server_of(shop.till), shop.till)
+    receipt = await other_till.ship({"MUG": 1})
+
+    # The server that is cut off has missed the sale, and would answer if it were allowed to.
+    assert await shop.till.available("MUG", read="local") == 5
+    with pytest.raises(Unavailable):
+        await shop.till.available("MUG", timeout=SOON)
+
+    assert await shop.till.available("MUG", read="local") == 5
+    with pytest.raises(Unavailable):
+        await shop.till.available("MUG", read="local", min_seq=receipt.seq, timeout=SOON)
