@@ -30,6 +30,8 @@ _POLL_S = 0.02
 
 @frozen
 class Backlog:
+    """The committed entries that follow the store's position, and any doubts about the rest."""
+
     entries: tuple[Entry, ...] = ()
     warning: str = ""
     """Warning for the user if acknowledged commands may be missing, otherwise ""."""
@@ -59,49 +61,89 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
     Raises StorageError if reading fails but a retry could succeed. If the entries are permanently
     lost, the result contains a warning instead. `known` stands in for the store's state row.
     """
-    store = data_dir / STORE_FILE
-    running, mark = has_writer(data_dir), read_mark(data_dir)
-    applied = 0 if mark is None else mark.index
-    running = running and mark is not None
-    deadline = time.monotonic() + (_FLUSH_WAIT_S if running else 0)
-    state = known or read_with(store, read_state)
+    is_running = has_writer(data_dir)
+    mark = read_mark(data_dir)
+    if mark is None:
+        # Nothing shows how far a running server is, so it is treated like a stopped one.
+        is_running = False
+        applied = 0
+    else:
+        applied = mark.index
+    wait_s = _FLUSH_WAIT_S if is_running else 0
+    state = _wait_for_flush(data_dir / STORE_FILE, known, applied, wait_s)
+    if is_running and state.index >= applied:
+        return Backlog()
+
+    tail = read_tail(data_dir / "journal", state.position)
+    marked = _count_marked(tail, state, mark)
+    if marked is None:
+        # A running server may be in the middle of a write, and another user may have access.
+        if is_running or isinstance(tail.error, PermissionError):
+            missing = _describe_missing(tail, state, applied)
+            raise StorageError(f"{data_dir}: {missing}. Try again as the user that runs the server")
+        return _backlog_with_loss(tail, state, applied)
+    if is_running:
+        # The server answers only after it has updated the mark, so later entries do not matter.
+        return Backlog(tail.entries[:marked])
+    return _backlog_of_stopped_server(tail, state, marked)
+
+
+def _wait_for_flush(
+    store: Path, known: StoreState | None, applied: int, wait_s: float
+) -> StoreState:
+    """Return the store's state as soon as it includes entry `applied`, or after `wait_s`."""
+    deadline = time.monotonic() + wait_s
+    state = read_with(store, read_state) if known is None else known
     while state.index < applied and time.monotonic() < deadline:
         time.sleep(_POLL_S)
         state = read_with(store, read_state)
-    if running and state.index >= applied:
-        return Backlog()
-    tail = read_tail(data_dir / "journal", state.position)
-    marked = _count_marked(tail, state, mark)
-    reason = f" ({tail.error})" if tail.error else ""
-    if marked is None:
-        lacking = (
-            f"the store ends at log entry {state.index}, but the server has applied up to entry "
-            f"{applied}. The missing entries cannot be read from the journal{reason}"
-        )
-        if running or isinstance(tail.error, PermissionError):
-            raise StorageError(f"{data_dir}: {lacking}. Try again as the user that runs the server")
-        readable = tail.entries[: _count_committed(tail, state, 0)]
-        if state.index + len(readable) >= applied:
-            readable = ()  # They contradict the entry that the server has applied.
-        first = state.index + len(readable) + 1
-        warning = f"{lacking}. Entries from {first} on are omitted; use another server if you can"
-        return Backlog(readable, warning, is_cut_short=True)
-    if running:
-        return Backlog(tail.entries[:marked])
-    committed = _count_committed(tail, state, marked)
-    unknown = sum(entry.kind == EntryKind.COMMANDS for entry in tail.entries[committed:])
-    warning = ""
-    if unknown:
-        warning = (
-            f"some entries at the end of the journal ({unknown}) are omitted because they may be "
-            "uncommitted. However, clients may have been told that these commands succeeded. If "
-            "possible, use a running server of this release; otherwise see `distinv recover`"
-        )
+    return state
+
+
+def _backlog_with_loss(tail: Tail, state: StoreState, applied: int) -> Backlog:
+    """Return the usable part of a journal that has lost an entry that the server has applied."""
+    readable = tail.entries[: _count_committed(tail, state, 0)]
+    if state.index + len(readable) >= applied:
+        # They reach the index of the applied entry with another hash, so they are another history.
+        readable = ()
+    first_omitted = state.index + len(readable) + 1
+    warning = (
+        f"{_describe_missing(tail, state, applied)}. Entries from {first_omitted} on are omitted; "
+        "use another server if you can"
+    )
+    return Backlog(readable, warning, is_cut_short=True)
+
+
+def _backlog_of_stopped_server(tail: Tail, state: StoreState, marked: int) -> Backlog:
+    """Return the entries that are known to be committed, with a warning about any others.
+
+    The other servers may have committed the remaining entries, or may have replaced them.
+    """
+    count = _count_committed(tail, state, marked)
+    committed = tail.entries[:count]
+    undecided = tail.entries[count:]
+    warnings = []
     if tail.error:
-        unread = f"the journal cannot be read{reason}, so the latest commands may be missing"
-        warning = f"{unread}; {warning}" if warning else unread
-    undecided = tail.entries[committed:]
-    return Backlog(tail.entries[:committed], warning, undecided, tail.error is not None)
+        warnings.append(
+            f"the journal cannot be read ({tail.error}), so the latest commands may be missing"
+        )
+    with_commands = [entry for entry in undecided if entry.kind == EntryKind.COMMANDS]
+    if with_commands:
+        warnings.append(
+            f"some entries at the end of the journal ({len(with_commands)}) are omitted because "
+            "they may be uncommitted. However, clients may have been told that these commands "
+            "succeeded. If possible, use a running server of this release; otherwise see "
+            "`distinv recover`"
+        )
+    return Backlog(committed, "; ".join(warnings), undecided, is_cut_short=tail.error is not None)
+
+
+def _describe_missing(tail: Tail, state: StoreState, applied: int) -> str:
+    reason = f" ({tail.error})" if tail.error else ""
+    return (
+        f"the store ends at log entry {state.index}, but the server has applied up to entry "
+        f"{applied}. The missing entries cannot be read from the journal{reason}"
+    )
 
 
 def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | None:
@@ -112,23 +154,34 @@ def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | Non
     if mark is None or mark.index <= state.index:
         return 0
     count = mark.index - state.index
-    reached = count <= len(tail.entries) and tail.entries[count - 1].hash == mark.hash
-    return count if reached else None
+    if count > len(tail.entries):
+        return None
+    if tail.entries[count - 1].hash != mark.hash:
+        return None
+    return count
 
 
 def _count_committed(tail: Tail, state: StoreState, marked: int) -> int:
     """Return how many of the journal entries in `tail` are known to be committed.
 
-    With a shared log or a single voter, an entry is committed as soon as it is in the journal.
+    The first `marked` entries are committed, because the server has applied them. With a shared
+    log or a single voter, an entry is committed as soon as it is in the journal.
     """
-
-    def has_no_other(voters: VoterSet | None) -> bool:
-        return voters is not None and all(node == tail.node for node in voters.ids)
-
-    alone = not state.index or has_no_other(state.voters)
+    # An empty store has no voters yet. The first entry of the log names them.
+    decides_alone = state.index == 0 or _has_no_other_voter(tail, state.voters)
     for count, entry in enumerate(tail.entries):
-        if entry.kind == EntryKind.VOTERS:
-            alone = (alone or count < marked) and has_no_other(decode_voters(entry.payload))
-        if count >= marked and not alone:
+        is_applied = count < marked
+        # An unapplied change of voters may never have been committed, so it cannot make this
+        # server the only voter.
+        if entry.kind == EntryKind.VOTERS and (decides_alone or is_applied):
+            decides_alone = _has_no_other_voter(tail, decode_voters(entry.payload))
+        if not (is_applied or decides_alone):
             return count
     return len(tail.entries)
+
+
+def _has_no_other_voter(tail: Tail, voters: VoterSet | None) -> bool:
+    """Return whether nobody but the journal's server votes. A shared log has no voters at all."""
+    if voters is None:
+        return False
+    return all(node == tail.node for node in voters.ids)

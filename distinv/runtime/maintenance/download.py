@@ -10,7 +10,7 @@ from __future__ import annotations
 import errno
 import shutil
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -192,22 +192,34 @@ class _Download:
             # Followers learn of the commit from the next heartbeat.
             await anyio.sleep(self._channel.timing.retry_us / SECOND)
             replies = await self._client.status(digest=False, timeout=self._timeout)
-            current = self._driver.session.current_server
-            forks = {fork.node for each in replies if each.node == current for fork in each.forks}
-            left = [
-                each
-                for each in replies
-                if each.node not in forks and self._tries[each.node] < _TRIES
-            ]
-            if ready := [each for each in left if each.applied >= index]:
-                return min(ready, key=lambda each: (self._tries[each.node], each.role == "leader"))
-            if not left or monotonic_us() >= deadline:
-                raise self._failure(left)
+            candidates = self._candidates(replies)
+            ready = [server for server in candidates if server.applied >= index]
+            if ready:
+                return min(ready, key=self._preference)
+            if not candidates or monotonic_us() >= deadline:
+                raise self._failure(candidates)
+
+    def _candidates(self, replies: Sequence[StatusReply]) -> list[StatusReply]:
+        """Return the servers that have tries left, and share the history of the client's server."""
+        forked: set[int] = set()
+        for reply in replies:
+            if reply.node == self._driver.session.current_server:
+                forked.update(fork.node for fork in reply.forks)
+        return [
+            reply
+            for reply in replies
+            if reply.node not in forked and self._tries[reply.node] < _TRIES
+        ]
+
+    def _preference(self, server: StatusReply) -> tuple[int, bool]:
+        """Sort the least tried servers first, and among them the leader last, as it is busiest."""
+        return self._tries[server.node], server.role == "leader"
 
     def _failure(self, behind: list[StatusReply]) -> Exception:
-        problems = {each.name: "has not caught up" for each in behind} | self._problems
+        """Return the error for a failed download. Only late or silent servers merit a retry."""
+        problems = {server.name: "has not caught up" for server in behind} | self._problems
         causes = "; ".join(f"{name} {problem}" for name, problem in sorted(problems.items()))
-        if self._problems.keys() <= {name for name in problems if problems[name] == _SILENT}:
+        if all(problem == _SILENT for problem in self._problems.values()):
             return Unavailable(f"No server could send a backup: {causes}. Try again, {_LOCALLY}.")
         return StorageError(f"no server could send a backup: {causes}")
 

@@ -83,7 +83,8 @@ def create_data_dir(
 
     The contents are synced to disk, but the parent directory is not.
     """
-    name, node = name_for(store, cluster_name), random_id()
+    name = name_for(store, cluster_name)
+    node = random_id()
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
     data_dir.mkdir(parents=True)
     target = data_dir / STORE_FILE
@@ -142,13 +143,18 @@ def copy_for_cluster(
     problem = read_with(target, first_problem)
     if problem is not None:
         raise StoreDamaged(f"{store} is damaged: {problem}")
-    dropped = None if until is None else rewind(target, until)
-    if dropped is not None and (problem := read_with(target, first_problem)) is not None:
-        raise StorageError(f"{store} cannot be restored to that point: {problem}")
+    dropped = None
+    if until is not None:
+        dropped = rewind(target, until)
+        problem = read_with(target, first_problem)
+        if problem is not None:
+            raise StorageError(f"{store} cannot be restored to that point: {problem}")
     report("creating the cluster")
     warning = ""
     with closing(StateMachine(str(target))) as machine:
-        if dropped is not None or (machine.voters is not None and not keep_numbers):
+        # Clients may know numbers of dropped commands, or from the old cluster after the backup.
+        is_from_cluster = machine.voters is not None
+        if dropped is not None or (is_from_cluster and not keep_numbers):
             if machine.seq and machine.cluster_settings.protocol < Since.CLUSTER_SETTINGS:
                 warning = _NO_LIMITS
             machine.skip_numbers(time.time_ns() // 1_000)

@@ -37,12 +37,18 @@ def give(path: Path, *, like: Path) -> None:
     """
     with suppress(OSError):
         owner = like.stat()
-        if owner.st_uid != 0 and os.geteuid() == 0 and not owner.st_mode & stat.S_ISVTX:
+        if owner.st_uid == 0 or os.geteuid() != 0:
+            return
+        is_shared = owner.st_mode & stat.S_ISVTX
+        if not is_shared:
             _change_tree(path, owner)
 
 
 def _change_tree(path: Path, owner: os.stat_result) -> None:
-    """Change ownership recursively, without following symlinks or changing hard-linked files."""
+    """Change ownership recursively, without following symlinks or changing hard-linked files.
+
+    The server's user could otherwise plant a link, and be given any of root's files.
+    """
 
     def change(name: Path | str, parent: int | None = None) -> None:
         found = os.stat(name, dir_fd=parent, follow_symlinks=False)
@@ -62,11 +68,14 @@ def keep_owner(old: Path, made: Path) -> None:
     Otherwise, running the command as root would create files that the server cannot open. Each new
     file gets at most the permissions of its old version and of the old store file.
     """
-    owner, store = old.stat(), old / STORE_FILE
-    of_files = store.stat().st_mode if store.exists() else 0o777
+    owner = old.stat()
+    store = old / STORE_FILE
+    file_mode_max = store.stat().st_mode if store.exists() else 0o777
     for path in (made, *sorted(made.rglob("*"))):
-        like, former = owner.st_mode if path.is_dir() else of_files, old / path.relative_to(made)
-        mode = (former if former.exists() else path).stat().st_mode & like
+        mode_max = owner.st_mode if path.is_dir() else file_mode_max
+        old_version = old / path.relative_to(made)
+        model = old_version if old_version.exists() else path
+        mode = model.stat().st_mode & mode_max
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             if os.geteuid() == 0:

@@ -9,10 +9,10 @@ from after the last gap. Stock that depends on any other guess is taken off sale
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.msgpack import encode
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database, StoreState
@@ -21,21 +21,24 @@ from distinv.inventory.database.replay import (
     OPENING_TYPES,
     PartialReversal,
     Replay,
+    ReplayedLevel,
     Reversal,
     Row,
     replayed_records,
 )
 from distinv.inventory.database.scrub import check_table, sum_of_rows
 from distinv.inventory.database.table import Key
+from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountRow, ItemRow, LocationRow, ReservationRow
-from distinv.inventory.state.horizon import Gap
+from distinv.inventory.state.horizon import Gap, Salvage
 from distinv.inventory.state.keys import keys_forgotten_to, lost_key
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex
 from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.numbered import encode_row
 from distinv.model import MAIN
-from distinv.runtime.maintenance.rewind import (
+from distinv.runtime.maintenance.derived_rows import (
+    last_unindexed_seq,
     rebuild_indexes,
     restore_keys,
     write_replay,
@@ -44,67 +47,103 @@ from distinv.runtime.maintenance.rewind import (
 
 _NUMBERED = ("reservations", "counts")
 _FINISHED = (*_NUMBERED, "reversals", "partial_reversals")
+"""The tables that keep rows which can no longer change. `write_replay` does not clear them."""
 _GUARDS_OF_REVERSALS = {"reversals", "partial_reversals", "ledger_references"}
+"""The tables that prevent a command from being reversed twice, or after its unit has changed."""
+
+
+class _RowId(NamedTuple):
+    """A row of the current state. `Database` and `Replay` have a field with the table's name."""
+
+    table: str
+    key: Any
 
 
 class Rebuild:
     """The repair of a store that `copy_remains` has filled, in its open transaction."""
 
     def __init__(self, database: Database, state: StoreState, damaged: dict[str, list[Key]]):
-        self._database, self._state, self._breaks = database, state, damaged
+        self._database = database
+        self._state = state
+        self._breaks = damaged
+        """For each damaged table, the keys after which rows may be missing."""
         self.damaged = set(damaged)
+        # Nothing else records the rows of these two tables, so they cannot be rebuilt.
         self.incomplete = self.damaged & {"sessions", "expiries"}
         """The damaged tables that may still lack rows, apart from those of the `gaps`."""
         self.gaps: list[Gap] = []
         self.recount: dict[tuple[str, str], int] = {}
+        """The levels that were taken off sale, with their last known units on hand."""
         needed = {*HISTORY, "opening"}
         if state.salvage.seq:  # No replay reaches the rows from before an earlier salvage.
             needed |= {*_FINISHED, *_GUARDS_OF_REVERSALS, "keys"}
         self.can_replay = not self.damaged & needed
+        """Whether the history is whole, so that a replay gives every row of the state."""
 
     def run(self) -> None:
-        """Raises StoreDamaged if the stock cannot be proved."""
-        database, state = self._database, self._state
-        summaries = state.summaries or {}
-        is_checked = bool(summaries) and all(each.complete for each in summaries.values())
+        """Make the state and the history agree. Raises StoreDamaged if neither can be proved."""
+        database = self._database
+        state = self._state
         if self.can_replay:
-            self._replace_state(is_checked)
-        elif is_checked or (state.indexed_after is not None and self._has_digest()):
+            self._replace_state()
+        elif self._can_trust_state():
             self.gaps = [self._keep_keys(gap) for gap in self._find_gaps()]
             self._complete_state()
-            ids = [max(summaries[name].last, default=0) if summaries else 0 for name in _NUMBERED]
-            old, is_unguarded = state.salvage, self.incomplete & _GUARDS_OF_REVERSALS
-            salvage = replace(
-                old,
-                gaps=(*old.gaps, *self.gaps),
-                last_reservation=max(old.last_reservation, ids[0]),
-                last_count=max(old.last_count, ids[1]),
-                irreversible_to=state.seq if is_unguarded else old.irreversible_to,
-            )
-            state = replace(state, salvage=salvage, last_row=None, open_rows=None)
+            state = replace(state, salvage=self._record_losses(), last_row=None, open_rows=None)
         else:
             raise StoreDamaged("its history is damaged, and its rows have no checksums")
         restore_keys(database, replace(state, keys_forgotten_to=keys_forgotten_to(database, state)))
-        older = state.seq if state.indexed_after is None else state.indexed_after
-        for record in LedgerReader(database).records(last=older):
-            references = {effect.about.reference for effect in record.effects} - {""}
-            database.ledger_references.put((each, record.seq) for each in references)
+        self._restore_references()
         rebuild_indexes(database, state)
         write_totals(database, state)
 
-    def _has_digest(self) -> bool:
+    def _has_checksums(self) -> bool:
+        """Return whether every row had a checksum, so that the copied rows are intact."""
+        summaries = self._state.summaries
+        if not summaries:
+            return False
+        return all(summary.complete for summary in summaries.values())
+
+    def _matches_digest(self) -> bool:
+        """Return whether the tables now add up to the digest in the state row."""
         return sum_of_rows(self._database) == int.from_bytes(self._state.digest_sum)
 
-    def _replace_state(self, is_checked: bool) -> None:
-        database, had_digest = self._database, self._has_digest()
-        before = {table: check_table(table) for table in database.tables() if table.label}
-        for table in before:
-            if table.name in _FINISHED and not (is_checked or had_digest):
-                database.execute(f"DELETE FROM {table.name}")
+    def _can_trust_state(self) -> bool:
+        """Return whether the copied rows are known to be intact, without the history's help."""
+        if self._has_checksums():
+            return True
+        if self._state.indexed_after is None:
+            return False  # The repair of gaps reads tables that stores before schema 5 lack.
+        return self._matches_digest()
+
+    def _restore_references(self) -> None:
+        """Put back the references of the commands that precede the hash indexes."""
+        database = self._database
+        for record in LedgerReader(database).records(last=last_unindexed_seq(self._state)):
+            references = {effect.about.reference for effect in record.effects} - {""}
+            database.ledger_references.put((reference, record.seq) for reference in references)
+
+    def _replace_state(self) -> None:
+        """Replace the state with a replay of the whole history, and check the result.
+
+        Raises StoreDamaged if the two disagree and nothing shows which of them is right.
+        """
+        database = self._database
+        has_checksums = self._has_checksums()
+        matched_digest = self._matches_digest()
+        old_totals = {table: check_table(table) for table in database.tables() if table.label}
+        if not (has_checksums or matched_digest):
+            # Any row may be damaged unnoticed, and the replay would leave a finished one in place.
+            for table in old_totals:
+                if table.name in _FINISHED:
+                    database.execute(f"DELETE FROM {table.name}")
         write_replay(database, self._state, self._replay())
-        changed = {table.name for table, total in before.items() if check_table(table) != total}
+        changed = {table.name for table, total in old_totals.items() if check_table(table) != total}
         self.damaged |= changed
-        if self._has_digest() or (is_checked and not had_digest):
+        if self._matches_digest():
+            return
+        if has_checksums and not matched_digest:
+            # The checksums prove the history. The digest also covers rows that no replay restores.
             return
         if changed:
             raise StoreDamaged("its history and its stock disagree, and either may be wrong")
@@ -119,19 +158,19 @@ class Rebuild:
         replay = Replay.opened(database, self._state.horizon)
         for record, _ in replayed_records(database):
             for found in replay.add(record):
-                if not isinstance(found, str):
+                if not isinstance(found, str):  # A string describes an inconsistency.
                     self._put_back(found)
-            for effect in () if self.can_replay else record.effects:
-                for line in effect.lines:  # A line has the quantities that a gap has left out.
-                    level = replay.levels[line.sku, line.location]
-                    level.on_hand, level.reserved, level.committed = astuple(line)[3:6]
+            if not self.can_replay:
+                _adopt_recorded_quantities(replay, record)
         if "ledger_references" in self.damaged and self._state.indexed_after is not None:
+            # This table also records each change of an item's unit, which limits reversals.
             for item, seq in replay.former_units:
                 key = former_unit_key(item.sku, item.unit, item.scale)
                 database.ledger_references.put([(key, seq)])
         return replay
 
     def _put_back(self, row: Row) -> None:
+        """Store a row that the history has finished, in case it is missing or outdated."""
         database = self._database
         if isinstance(row, Reversal):
             database.reversals.put([tuple(row)])
@@ -139,96 +178,196 @@ class Rebuild:
             database.partial_reversals.put([(row.seq, row.by_seq, encode(row.lines))])
         else:
             table = database.counts if isinstance(row, CountRow) else database.reservations
-            if (stored := table.get(row.id)) is None or stored[1] != row.state:
-                table.put([(row.id, row.state, encode_row(row))])
+            stored = table.get(row.id)
+            if stored is not None:
+                _, stored_state, _ = stored
+                if stored_state == row.state:
+                    return  # The stored row may have details that the remaining history lacks.
+            table.put([(row.id, row.state, encode_row(row))])
 
     # --- with gaps in the history -------------------------------------------------------------
 
     def _find_gaps(self) -> Iterator[Gap]:
-        state, ledger = self._state, LedgerReader(self._database)
-        in_blocks = self._database.ledger_blocks.last_key()
-        self._database.ledger.delete((), in_blocks or (0,))  # These can come from an outdated page.
-        keys = [max(key, in_blocks) for key in self._breaks.get("ledger", ())]
-        keys += self._breaks.get("ledger_blocks", ())
-        for seq in sorted({max([*key, state.horizon.removed[0]]) for key in keys}):
-            before = next(ledger.rows(seq, seq), (0, 0))
-            after = next(ledger.rows(seq + 1), (state.seq + 1, state.time_us))
-            if seq + 1 < after[0]:
-                yield Gap(seq + 1, after[0] - 1, before[1], after[1])
+        """Yield the ranges of commands that are missing where the copy of the ledger broke off.
+
+        Rejected commands have no ledger row either, so only a break shows that rows were lost.
+        """
+        state = self._state
+        ledger = LedgerReader(self._database)
+        end_of_blocks = self._database.ledger_blocks.last_key()
+        # Plain rows follow the blocks. Earlier ones can come from an outdated page.
+        self._database.ledger.delete((), end_of_blocks or (0,))
+        breaks = [max(key, end_of_blocks) for key in self._breaks.get("ledger", ())]
+        breaks += self._breaks.get("ledger_blocks", ())
+        last_archived, _ = state.horizon.removed  # The rows up to this seq were removed on purpose.
+        for last_intact in sorted({max([*key, last_archived]) for key in breaks}):
+            _, since_us, *_ = next(ledger.rows(last_intact, last_intact), (0, 0))
+            end_of_history = (state.seq + 1, state.time_us)
+            next_intact, until_us, *_ = next(ledger.rows(last_intact + 1), end_of_history)
+            if last_intact + 1 < next_intact:
+                yield Gap(last_intact + 1, next_intact - 1, since_us, until_us)
 
     def _keep_keys(self, gap: Gap) -> Gap:
-        """Move the keys of lost commands from the index to the table, where they stay in force."""
-        database, first, last = self._database, gap.first_seq, gap.last_seq
-        select = "SELECT entries FROM key_index UNION ALL SELECT keys FROM index_steps"
-        for (packed,) in database.execute(select):
-            for at in range(0, len(packed), KeyIndex.ENTRY_BYTES):
-                middle = at + KeyIndex.HASH_BYTES
-                seq = int.from_bytes(packed[middle : at + KeyIndex.ENTRY_BYTES])
-                if first <= seq <= last:
-                    row = lost_key(packed[at:middle]), seq, gap.until_us, b""
-                    database.execute(
-                        "REPLACE INTO keys (key, seq, time_us, hash) VALUES (?, ?, ?, ?)", row
-                    )
+        """Move the keys of lost commands from the index to the table, where they stay in force.
+
+        Otherwise a retry would apply such a command again. Return the gap with `keys_kept` set.
+        """
+        database = self._database
+        for key_hash, seq in self._indexed_keys():
+            if gap.first_seq <= seq <= gap.last_seq:
+                database.execute(
+                    "REPLACE INTO keys (key, seq, time_us, hash) VALUES (?, ?, ?, ?)",
+                    (lost_key(key_hash), seq, gap.until_us, b""),
+                )
+        # The results are lost. No command matches an empty hash, so a retry is rejected.
         update = "UPDATE keys SET hash = x'' WHERE seq BETWEEN ? AND ?"
-        has_all = database.execute(update, (first, last)).rowcount > last - first
-        step = next(database.index_steps.scan(reverse=True), (0, self._state.indexed_after or 0))
-        is_indexed = last <= step[1] and not self.damaged & {"key_index", "index_steps", "keys"}
-        return replace(gap, keys_kept=has_all or is_indexed)
+        kept = database.execute(update, (gap.first_seq, gap.last_seq)).rowcount
+        lost_commands = gap.last_seq - gap.first_seq + 1
+        was_indexed = self._index_covers(gap)
+        return replace(gap, keys_kept=kept >= lost_commands or was_indexed)
+
+    def _indexed_keys(self) -> Iterator[tuple[bytes, int]]:
+        """Yield the hash and the seq of each idempotency key in the remains of the key index."""
+        select = "SELECT entries FROM key_index UNION ALL SELECT keys FROM index_steps"
+        for (packed,) in self._database.execute(select):
+            for offset in range(0, len(packed), KeyIndex.ENTRY_BYTES):
+                entry = packed[offset : offset + KeyIndex.ENTRY_BYTES]
+                yield entry[: KeyIndex.HASH_BYTES], int.from_bytes(entry[KeyIndex.HASH_BYTES :])
+
+    def _index_covers(self, gap: Gap) -> bool:
+        """Return whether every key in the gap was saved outside the ledger, in an intact table.
+
+        The index is written in steps. The keys after the last step are only in the ledger.
+        """
+        no_step = (0, self._state.indexed_after or 0)
+        _, indexed_to, *_ = next(self._database.index_steps.scan(reverse=True), no_step)
+        if self.damaged & {"key_index", "index_steps", "keys"}:
+            return False
+        return bool(gap.last_seq <= indexed_to)
 
     def _complete_state(self) -> None:
-        database, state = self._database, self._state
-        history, stock = self._replay(), Replay.of_tables(database)
-        history.locations.setdefault(MAIN, LocationRow(MAIN, True, 0))
-        guesses: list[tuple[str, Any]] = []
-        for name in self.damaged & OPENING_TYPES.keys():
-            rows = getattr(stock, name)
-            for key, row in getattr(history, name).items():
-                is_finished = name in _NUMBERED and getattr(database, name).get(key)
-                if _version(row) > _version(rows[key]) if key in rows else not is_finished:
-                    rows[key] = row
-                    guesses.append((name, key))
-        write_replay(database, state, stock)
+        """Fill the holes in the state from the history, and take unproved stock off sale."""
+        database = self._database
+        history = self._replay()
+        stock = Replay.of_tables(database)
+        history.locations.setdefault(MAIN, LocationRow(MAIN, sellable=True, version=0))
+        guesses = self._guess_rows(stock, history)
+        # The guesses must be in the tables, because the totals are computed from there.
+        write_replay(database, self._state, stock)
         for name in self.damaged & {*OPENING_TYPES, *_GUARDS_OF_REVERSALS, "keys"}:
-            if not has_total(getattr(database, name), state):
+            if not has_total(getattr(database, name), self._state):
                 self.incomplete.add(name)
-        doubtful = {
-            (name, key)
-            for name, key in guesses
-            if name in self.incomplete and self._may_be_outdated(getattr(stock, name)[key])
-        }
+        doubtful = {guess for guess in guesses if self._is_doubtful(stock, guess)}
         for name, key in doubtful:
             if name in _NUMBERED:  # It may have been fulfilled or applied in a gap.
                 del getattr(stock, name)[key]
                 getattr(database, name).delete((key,))
         self._withhold(stock, doubtful)
-        write_replay(database, state, stock)
+        write_replay(database, self._state, stock)
 
-    def _may_be_outdated(self, guess: object) -> bool:
-        if isinstance(guess, ReservationRow) and 0 < guess.deadline_us <= self._state.time_us:
+    def _guess_rows(self, stock: Replay, history: Replay) -> list[_RowId]:
+        """Copy the rows that a damaged table lacks, or has in an older version, from the history.
+
+        Return the copied rows. They are only guesses, because a lost command may have changed them.
+        """
+        guesses = []
+        for name in self.damaged & OPENING_TYPES.keys():
+            rows = getattr(stock, name)
+            for key, replayed in getattr(history, name).items():
+                # `stock` has only the open reservations and stocktakes, but the tables have all.
+                is_stored = name in _NUMBERED and getattr(self._database, name).get(key)
+                if key in rows:
+                    is_needed = _version(replayed) > _version(rows[key])
+                else:
+                    is_needed = not is_stored
+                if is_needed:
+                    rows[key] = replayed
+                    guesses.append(_RowId(name, key))
+        return guesses
+
+    def _is_doubtful(self, stock: Replay, guess: _RowId) -> bool:
+        """Return whether lost history may have changed a guessed row."""
+        if guess.table not in self.incomplete:
+            return False  # The table's total proves all its rows.
+        row = getattr(stock, guess.table)[guess.key]
+        if isinstance(row, ReservationRow) and 0 < row.deadline_us <= self._state.time_us:
             return True  # Its expiry may be lost, and its units sold.
-        is_cumulative = isinstance(guess, CountRow)
-        return is_cumulative or any(_version(guess) <= gap.last_seq for gap in self.gaps)
+        if isinstance(row, CountRow):
+            return True  # Its lines accumulate, so even a recent version may lack some.
+        return any(_version(row) <= gap.last_seq for gap in self.gaps)
 
-    def _withhold(self, stock: Replay, doubtful: set[tuple[str, Any]]) -> None:
-        """Reduce each level that is not proved to the units that its reservations hold."""
+    def _withhold(self, stock: Replay, doubtful: set[_RowId]) -> None:
+        """Reduce each level that is not proved to the units that its reservations hold.
+
+        Open orders can then be shipped, but nothing can be oversold until the level is recounted.
+        """
         version = self._state.seq + 1
         for key, held in stock.held_levels().items():
             sku, location = key
-            if key not in stock.levels:
-                doubtful.add(("levels", key))
-            level = stock.levels.setdefault(key, held)
+            if key not in stock.levels:  # Only a reservation shows that this level existed.
+                stock.levels[key] = held
+                doubtful.add(_RowId("levels", key))
+            level = stock.levels[key]
             if level.on_hand or held.on_hand or held.waiting:
-                if sku not in stock.items:
-                    stock.items[sku] = ItemRow(sku, "", "each", 0, {}, False, version)
-                    doubtful.add(("items", sku))
-                if location not in stock.locations:
-                    stock.locations[location] = LocationRow(location, False, version)
-                    doubtful.add(("locations", location))
-            is_held = (level.reserved, level.committed) == (held.reserved, held.committed)
-            if not is_held or doubtful & {("levels", key), ("items", sku), ("locations", location)}:
+                doubtful.update(_add_placeholders(stock, sku, location, version))
+            sources = {_RowId("levels", key), _RowId("items", sku), _RowId("locations", location)}
+            if doubtful & sources or not _agrees_with_reservations(level, held):
                 self.recount[key] = level.on_hand
                 stock.levels[key] = replace(held, version=version, chain=level.chain)
 
+    def _record_losses(self) -> Salvage:
+        """Return the store's record of salvages, with the losses of this one added."""
+        old = self._state.salvage
+        irreversible_to = old.irreversible_to
+        if self.incomplete & _GUARDS_OF_REVERSALS:
+            irreversible_to = self._state.seq  # Any command so far may already have been reversed.
+        return replace(
+            old,
+            gaps=(*old.gaps, *self.gaps),
+            # The ids of lost rows must not be issued again.
+            last_reservation=max(old.last_reservation, self._last_issued_id("reservations")),
+            last_count=max(old.last_count, self._last_issued_id("counts")),
+            irreversible_to=irreversible_to,
+        )
+
+    def _last_issued_id(self, table: str) -> int:
+        """Return the highest id that a table had before the damage, or 0 if that is unknown."""
+        summaries = self._state.summaries
+        if not summaries:
+            return 0
+        last_id: int = max(summaries[table].last, default=0)
+        return last_id
+
+
+def _adopt_recorded_quantities(replay: Replay, record: Record) -> None:
+    """Set the levels to the quantities in a record's lines, which include any lost changes."""
+    for effect in record.effects:
+        for line in effect.lines:
+            level = replay.levels[line.sku, line.location]
+            level.on_hand = line.on_hand
+            level.reserved = line.reserved
+            level.committed = line.committed
+
+
+def _add_placeholders(stock: Replay, sku: str, location: str, version: int) -> list[_RowId]:
+    """Invent the item and the location of a level if they are lost, and return the new rows."""
+    added = []
+    if sku not in stock.items:
+        stock.items[sku] = ItemRow(
+            sku, name="", unit="each", scale=0, attributes={}, discontinued=False, version=version
+        )
+        added.append(_RowId("items", sku))
+    if location not in stock.locations:
+        stock.locations[location] = LocationRow(location, sellable=False, version=version)
+        added.append(_RowId("locations", location))
+    return added
+
+
+def _agrees_with_reservations(level: ReplayedLevel, held: ReplayedLevel) -> bool:
+    """Return whether a level withholds exactly the units of the remaining reservations."""
+    return level.reserved == held.reserved and level.committed == held.committed
+
 
 def _version(row: object) -> int:
+    """Return the seq of a row's last change, or 0 for the kinds of row that do not record it."""
     return getattr(row, "version", 0)

@@ -62,16 +62,20 @@ def _old_dir(data_dir: Path) -> Path:
 
 
 def _folder(data_dir: Path) -> Path:
+    """Return the folder in which the new data directory waits for the swap."""
     return data_dir.with_name(f".{data_dir.name}.recovering")
 
 
 def _stage(data_dir: Path) -> _Stage:
+    """Infer from the directories that exist how far an earlier recovery got."""
     folder = _folder(data_dir)
     if not _old_dir(data_dir).is_dir() or not folder.is_dir():
         return _Stage.NONE
     if (folder / _WHOLE).is_dir():
         return _Stage.EXCHANGING
-    return _Stage.EXCHANGED if data_dir.is_dir() and not any(folder.iterdir()) else _Stage.NONE
+    if data_dir.is_dir() and not any(folder.iterdir()):
+        return _Stage.EXCHANGED
+    return _Stage.NONE
 
 
 def check_not_interrupted(data_dir: Path) -> None:
@@ -101,7 +105,9 @@ def recover(data_dir: Path) -> BackupInfo:
     """
     with reporting_os_errors(data_dir):
         data_dir = not_mounted(resolved(data_dir))
-        old_dir, folder, stage = _old_dir(data_dir), _folder(data_dir), _stage(data_dir)
+        old_dir = _old_dir(data_dir)
+        folder = _folder(data_dir)
+        stage = _stage(data_dir)
         if stage is _Stage.NONE:
             if old_dir.exists():
                 raise ConfigError(
@@ -124,6 +130,7 @@ def recover(data_dir: Path) -> BackupInfo:
 
 
 def _move_old_dir(data_dir: Path) -> None:
+    """Do the first rename of the swap. If that fails, remove the prepared directory."""
     old_dir = _old_dir(data_dir)
     try:
         data_dir.rename(old_dir)
@@ -141,6 +148,7 @@ def _move_old_dir(data_dir: Path) -> None:
 
 
 def _put_in_place(data_dir: Path) -> None:
+    """Do the second rename of the swap, which makes the new directory the data directory."""
     _remove_stray_dir(data_dir)
     (_folder(data_dir) / _WHOLE).rename(data_dir)
     sync_directory(data_dir.parent)
@@ -218,7 +226,8 @@ def _tail_after(data_dir: Path, position: Position) -> Tail:
             f"{tail.end}, so part of the journal is missing. {_advice(data_dir)}"
         )
     last_index = position.index + len(tail.entries)
-    if last_index < (applied := applied_index(data_dir)):
+    applied = applied_index(data_dir)
+    if last_index < applied:
         raise CorruptLog(
             f"{data_dir}: the server has applied log entry {applied}, but the journal ends at "
             f"{last_index}. Recover from another server if you can. {_advice(data_dir)}"
@@ -245,7 +254,8 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         # The folder is left over from an interrupted attempt. The old directory is still in place.
         shutil.rmtree(folder)
     with scratch_dir(data_dir.parent) as scratch:
-        copy, staged = scratch / "copy", scratch / "staged"
+        copy = scratch / "copy"
+        staged = scratch / "staged"
         made = staged / _WHOLE
         staged.mkdir(0o700)
         with _naming_original(data_dir, copy):

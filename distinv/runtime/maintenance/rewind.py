@@ -10,45 +10,42 @@ Memory use is that of `Replay`, and does not depend on the length of the history
 from __future__ import annotations
 
 import sqlite3
-from collections import Counter
 from contextlib import closing
 from datetime import datetime
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from attrs import frozen
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from distinv._util.progress import report
-from distinv._util.times import (
-    format_time,
-)
+from distinv._util.times import format_time
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.replay import Replay, tracked_records
 from distinv.inventory.database.schema import open_second
-from distinv.inventory.database.scrub import (
-    drop_checksums,
-    renew_checksums,
-    sum_of_rows,
-)
+from distinv.inventory.database.scrub import drop_checksums
 from distinv.inventory.protocol.history import Kind
-from distinv.inventory.protocol.outcomes import CountRow, LocationRow, ReservationRow
-from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.state.cells import LOW, OUT
+from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.state.horizon import Horizon, Salvage
-from distinv.inventory.state.item_rows import stored_item
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
-from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
-from distinv.inventory.state.numbered import encode_row
 from distinv.inventory.state.numbering import Skip, is_lost
-from distinv.model import MAIN, datetime_of
-from distinv.wire.shared_limits import with_shared_limits
+from distinv.model import datetime_of
+from distinv.runtime.maintenance.derived_rows import (
+    rebuild_indexes,
+    restore_keys,
+    write_replay,
+    write_totals,
+)
 
 _encode = msgspec.msgpack.Encoder().encode
+_NOTHING_EXPIRED = -1
+_NO_BOUND = LAST_SEQ
+"""A number above every seq and every time."""
 _NUMBERED = {
     Kind.RESERVE.value: "reservations",
     Kind.BACKORDER.value: "reservations",
@@ -69,6 +66,15 @@ class Dropped:
     """Log time at which the backup ends, in microseconds since 1970."""
 
 
+class _HistoryRow(NamedTuple):
+    """The position and time of a command, or of an expiry that follows the command `seq`."""
+
+    seq: int
+    expiry_number: int
+    """Number of the expiry among those after the command, or 0 for the command itself."""
+    time_us: int
+
+
 def check_until(state: StoreState, until: int | datetime) -> None:
     """Raise ConfigError unless `until` lies within the history of a store."""
     horizon = _start_of(state)
@@ -85,7 +91,8 @@ def check_until(state: StoreState, until: int | datetime) -> None:
             "backup from before that restore"
         )
     else:
-        is_archived, is_later = until <= horizon.seq, until > state.seq
+        is_archived = until <= horizon.seq
+        is_later = until > state.seq
     if is_archived and isinstance(horizon, Salvage):
         raise ConfigError(
             f"some history before seq {horizon.seq} was lost to damage, so the state at "
@@ -104,7 +111,10 @@ def check_until(state: StoreState, until: int | datetime) -> None:
 
 
 def _start_of(state: StoreState) -> Horizon | Salvage:
-    return state.salvage if state.salvage.seq > state.horizon.seq else state.horizon
+    """Return the point at which a replay starts: the later of the last archiving and salvage."""
+    if state.salvage.seq > state.horizon.seq:
+        return state.salvage
+    return state.horizon
 
 
 def _name(point: int | datetime) -> str:
@@ -131,38 +141,10 @@ def rewind(store: Path, until: int | datetime) -> Dropped:
 
 def _rewind(database: Database, until: int | datetime) -> Dropped:
     old = read_state(database)
-    seq, number, time_us = _last_kept(database, until, _start_of(old))
-    reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
-    count = max(_last_id(database, "counts"), old.horizon.last_count)
-    # This skip tells `skip_numbers` which numbers were used, after their rows are gone.
-    used = Skip(
-        seq,
-        max([old.seq, *[each.seq for each in old.skips]]),
-        max([reservation, *[each.reservation for each in old.skips]]),
-        max([count, *[each.count for each in old.skips]]),
-    )
-    # A client that has seen the backup's last entry must not find that entry in the new cluster.
-    position = make_entry(old.position, old.ballot, time_us, EntryKind.COMMANDS, _encode(used))
-    # A cutoff that lies in the restored store's future would make new keys expire at once.
-    expired_us = old.keys_expired_us if old.keys_expired_us < time_us else -1
-    state = replace(
-        old,
-        index=position.index,
-        hash=position.hash,
-        time_us=time_us,
-        seq=seq,
-        open_rows=None,
-        last_row=None,
-        repeated_commits=None,  # The history lacks replayed commits, so their number is unknown.
-        keys_recorded_from=min(old.keys_recorded_from, seq + 1),
-        keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
-        skips=(*[each for each in old.skips if each.after_seq < seq], used),
-        indexed_after=old.indexed_after and min(old.indexed_after, seq),
-        # The earlier time must not revive the keys of archived commands.
-        keys_expired_us=max(expired_us, old.horizon.time_us if old.horizon.seq else -1),
-    )
-    drop_checksums(database)
-    commands = _drop_after(database, state, number)
+    last_kept = _last_kept(database, until, _start_of(old))
+    state = _rewound_state(database, old, last_kept)
+    drop_checksums(database)  # The plain SQL below does not maintain them.
+    commands = _drop_after(database, state, last_kept.expiry_number)
     replay = Replay.opened(database, state.horizon)
     for _ in replay.read(database, state.seq):
         pass  # Finished reservations and stocktakes are already stored in their last state.
@@ -173,11 +155,59 @@ def _rewind(database: Database, until: int | datetime) -> Dropped:
     return Dropped(commands, old.seq, old.time_us)
 
 
-def write_totals(database: Database, state: StoreState) -> None:
-    """Write the state row, with the digest and the checksums of the rows as they are now."""
-    (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
-    state = replace(state, keys=keys, digest_sum=sum_of_rows(database).to_bytes(16, "big"))
-    renew_checksums(database, state)
+def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) -> StoreState:
+    """Return the state row of a store whose history ends at `last_kept`."""
+    seq = last_kept.seq
+    used = _used_numbers(database, old, seq)
+    earlier_skips = [skip for skip in old.skips if skip.after_seq < seq]
+    # A client that has seen the backup's last entry must not find that entry in the new cluster.
+    new_entry = make_entry(
+        old.position, old.ballot, last_kept.time_us, EntryKind.COMMANDS, _encode(used)
+    )
+    indexed_after = old.indexed_after
+    if indexed_after is not None:
+        indexed_after = min(indexed_after, seq)
+    return replace(
+        old,
+        index=new_entry.index,
+        hash=new_entry.hash,
+        time_us=last_kept.time_us,
+        seq=seq,
+        open_rows=None,
+        last_row=None,
+        repeated_commits=None,  # The history lacks replayed commits, so their number is unknown.
+        keys_recorded_from=min(old.keys_recorded_from, seq + 1),
+        keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
+        skips=(*earlier_skips, used),
+        indexed_after=indexed_after,
+        keys_expired_us=_keys_expired_us(old, last_kept.time_us),
+    )
+
+
+def _used_numbers(database: Database, old: StoreState, after_seq: int) -> Skip:
+    """Return the highest seq and ids that the backup has issued or skipped.
+
+    This skip tells `skip_numbers` which numbers were used, after their rows are gone.
+    """
+    seq = old.seq
+    reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
+    count = max(_last_id(database, "counts"), old.horizon.last_count)
+    for skip in old.skips:
+        seq = max(seq, skip.seq)
+        reservation = max(reservation, skip.reservation)
+        count = max(count, skip.count)
+    return Skip(after_seq, seq, reservation, count)
+
+
+def _keys_expired_us(old: StoreState, time_us: int) -> int:
+    """Return the time up to which keys stay expired in a store that is rewound to `time_us`."""
+    expired_us = old.keys_expired_us
+    if expired_us >= time_us:
+        # A cutoff that lies in the restored store's future would make new keys expire at once.
+        expired_us = _NOTHING_EXPIRED
+    # The earlier time must not revive the keys of archived commands.
+    archived_us = old.horizon.time_us if old.horizon.seq else _NOTHING_EXPIRED
+    return max(expired_us, archived_us)
 
 
 def _last_id(database: Database, table: str) -> int:
@@ -186,35 +216,47 @@ def _last_id(database: Database, table: str) -> int:
 
 def _last_kept(
     database: Database, until: int | datetime, horizon: Horizon | Salvage
-) -> tuple[int, int, int]:
-    """Return the seq, expiry number and time of the last history row before `until`."""
+) -> _HistoryRow:
+    """Return the last command or expiry before `until`. Raises ConfigError if there is none."""
     report("finding the last command to keep")
-    seq, time_us = (
-        (LAST_SEQ, time_us_of(until)) if isinstance(until, datetime) else (until, LAST_SEQ)
-    )
-    rows = LedgerReader(database).rows(last=seq - 1, newest_first=True)
-    command = next(((row[0], 0, row[1]) for row in rows if row[1] < time_us), None)
-    if horizon.seq and (command is None or command[0] < horizon.seq):
-        command = horizon.seq, 0, horizon.time_us  # Its row has been removed.
+    if isinstance(until, datetime):
+        before_seq = _NO_BOUND
+        before_us = time_us_of(until)
+    else:
+        before_seq = until
+        before_us = _NO_BOUND
+    command = _last_command(database, before_seq, before_us)
+    if horizon.seq and (command is None or command.seq < horizon.seq):
+        command = _HistoryRow(horizon.seq, 0, horizon.time_us)  # Its row has been removed.
     if command is None:
         raise ConfigError(
             f"the backup has no command before {_name(until)}, so nothing would be restored; "
             "choose a later seq or time"
         )
+    # Reservations may have expired between that command and `until`.
     expiry = database.execute(
         "SELECT seq, number, time_us FROM expiries WHERE seq >= ? AND seq < ? AND time_us < ?"
         " ORDER BY seq DESC, number DESC LIMIT 1",
-        (command[0], seq, time_us),
+        (command.seq, before_seq, before_us),
     ).fetchone()
-    return expiry or command
+    return command if expiry is None else _HistoryRow(*expiry)
 
 
-def _drop_after(database: Database, state: StoreState, number: int) -> int:
-    """Delete the history after `(state.seq, number)` and the rows that it created.
+def _last_command(database: Database, before_seq: int, before_us: int) -> _HistoryRow | None:
+    """Return the last command in the ledger that precedes both a seq and a time."""
+    for seq, time_us, *_ in LedgerReader(database).rows(last=before_seq - 1, newest_first=True):
+        if time_us < before_us:
+            return _HistoryRow(seq, 0, time_us)
+    return None
+
+
+def _drop_after(database: Database, state: StoreState, expiry_number: int) -> int:
+    """Delete the history after `(state.seq, expiry_number)` and the rows that it created.
 
     Return the number of deleted commands.
     """
-    seq, commands = state.seq, 0
+    seq = state.seq
+    commands = 0
     first_ids: dict[str, int] = {}
     for record in tracked_records("reading the later commands", database, seq + 1):
         commands += 1
@@ -222,102 +264,28 @@ def _drop_after(database: Database, state: StoreState, number: int) -> int:
             if effect.kind in _NUMBERED and isinstance(effect.subject, ReservationRow | CountRow):
                 first_ids.setdefault(_NUMBERED[effect.kind], effect.subject.id)
     report("dropping the later commands")
-    for table, first in first_ids.items():
-        database.execute(f"DELETE FROM {table} WHERE id >= ?", (first,))
-    if state.indexed_after is not None:
-        # One block may span the cut. The rows that remain of it become the tail.
-        select = "SELECT coalesce(max(seq), 0) FROM ledger_blocks WHERE seq <= ?"
-        (whole,) = database.execute(select, (seq,)).fetchone()
-        if database.execute("SELECT 1 FROM ledger_blocks WHERE seq > ?", (seq,)).fetchone():
-            rows = list(LedgerReader(database).rows(whole + 1, seq))
-            database.ledger.put(rows)
-        database.execute("DELETE FROM ledger_blocks WHERE seq > ?", (seq,))
+    for table, first_id in first_ids.items():
+        # Ids only increase, so the dropped commands created every row from this id on.
+        database.execute(f"DELETE FROM {table} WHERE id >= ?", (first_id,))
+    if state.indexed_after is not None:  # Stores before schema 5 lack these two tables.
+        _drop_blocks_after(database, seq)
         database.execute("DELETE FROM partial_reversals WHERE by_seq > ?", (seq,))
     for table in ("ledger", "ledger_references", "keys"):
         database.execute(f"DELETE FROM {table} WHERE seq > ?", (seq,))
-    database.execute("DELETE FROM expiries WHERE (seq, number) > (?, ?)", (seq, number))
+    database.execute("DELETE FROM expiries WHERE (seq, number) > (?, ?)", (seq, expiry_number))
     database.execute("DELETE FROM reversals WHERE by_seq > ?", (seq,))
     database.execute("DELETE FROM sessions")  # Their results may refer to dropped commands.
     return commands
 
 
-def write_replay(database: Database, state: StoreState, replay: Replay) -> None:
-    """Replace every row that can still change with the result of replaying the history."""
-    locations = {MAIN: LocationRow(MAIN, True, 0)} | dict(replay.locations)
-    stocked: Counter[str] = Counter()
-    available: Counter[str] = Counter()
-    for (sku, name), level in replay.levels.items():
-        stocked[name] += level.on_hand > 0
-        if name in locations and locations[name].sellable:
-            available[sku] += max(
-                0, level.on_hand - level.reserved - level.committed - level.waiting
-            )
-    for table in ("items", "locations", "levels", "thresholds"):
-        database.execute(f"DELETE FROM {table}")
-    database.items.put(map(stored_item, replay.items.values()))
-    database.locations.put(
-        ((name, int(row.sellable), row.version, stocked[name]) for name, row in locations.items()),
-    )
-    database.levels.put(
-        ((*key, *astuple(level)[:5]) for key, level in replay.levels.items()),
-    )
-    database.thresholds.put(
-        (
-            (sku, point, LOW * (available[sku] <= point) + OUT * (available[sku] <= 0))
-            for sku, point in replay.thresholds.items()
-        ),
-    )
-    if database.summaries is not None:
-        database.execute("DELETE FROM low_items")
-        database.low_items.put([row[:1] for row in database.thresholds.scan() if row[2]])
-    if state.indexed_after is not None:
-        database.execute("DELETE FROM barcodes")  # The store rebuilds this index as it runs.
-        database.execute("DELETE FROM last_counts")
-        database.last_counts.put(
-            ((*key, *count) for key, count in replay.last_counts.items()),
-        )
-    counts = [(row.id, row.state, encode_row(row)) for row in replay.counts.values()]
-    database.counts.put(counts)
-    for row in replay.reservations.values():
-        body = encode_row(_with_clock(database, row) if state.time_us else row)
-        database.reservations.put([(row.id, row.state, body)])
+def _drop_blocks_after(database: Database, seq: int) -> None:
+    """Delete the compressed ledger blocks that end after `seq`.
 
-
-def _with_clock(database: Database, row: ReservationRow) -> ReservationRow:
-    """Repeat `ReservationTable.start_clock`, which the history does not record."""
-    if row.created_us or (stored := database.reservations.get(row.id)) is None:
-        return row
-    start_us = msgspec.msgpack.decode(stored[2], type=ReservationRow).created_us
-    deadline_us = row.deadline_us and row.deadline_us + start_us
-    return replace(row, created_us=start_us, deadline_us=deadline_us)
-
-
-def restore_keys(database: Database, state: StoreState) -> None:
-    """Put back missing rows of `keys`, such as an expired key that a dropped command reused."""
-    last = state.seq if state.indexed_after is None else state.indexed_after
-    first = (state.keys_forgotten_to or 0) + 1
-    report("restoring the keys")
-    database.executemany(
-        "INSERT OR IGNORE INTO keys (key, seq, time_us, hash) VALUES (?, ?, ?, ?)",
-        (
-            (use.key, record.seq, record.time_us, use.hash)
-            for record in LedgerReader(database).records(first, last, newest_first=True)
-            if (use := key_use(record)) is not None
-        ),
-    )
-
-
-def rebuild_indexes(database: Database, state: StoreState) -> None:
-    if state.indexed_after is None:
-        return
-    for table in ("key_index", "reference_index", "index_steps"):
-        database.execute(f"DELETE FROM {table}")
-    kept_us = with_shared_limits(LIMITS, state.limits).keys_kept_us
-    expired_us = max(state.keys_expired_us, state.time_us - kept_us)
-    index = LedgerIndex(database, state.seq)  # No command follows this seq, so it starts empty.
-    for record in tracked_records("rebuilding the indexes", database, state.indexed_after + 1):
-        if (use := key_use(record)) is not None and record.time_us > expired_us:
-            index.keys.add(use.key, record.seq)
-        for reference in references_of(record):
-            index.references.add(reference, record.seq)
-        index.on_rows_written(1, record.seq, LIMITS.index_step_rows, expired_us)
+    One block may span the cut. Its rows up to `seq` are kept as plain rows of the ledger.
+    """
+    select = "SELECT coalesce(max(seq), 0) FROM ledger_blocks WHERE seq <= ?"
+    (end_of_kept_blocks,) = database.execute(select, (seq,)).fetchone()
+    if database.execute("SELECT 1 FROM ledger_blocks WHERE seq > ?", (seq,)).fetchone():
+        rows = list(LedgerReader(database).rows(end_of_kept_blocks + 1, seq))
+        database.ledger.put(rows)
+    database.execute("DELETE FROM ledger_blocks WHERE seq > ?", (seq,))

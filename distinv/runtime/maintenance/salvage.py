@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from distinv._util.reading import copy_file, copy_readable
 from distinv.entry import Entry
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
+from distinv.inventory.apply.entries import Applied
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import schema
 from distinv.inventory.database.contents import (
@@ -35,6 +36,7 @@ from distinv.runtime.maintenance.copies import (
     publish,
     staging,
 )
+from distinv.runtime.maintenance.derived_rows import write_totals
 from distinv.runtime.maintenance.rebuild import Rebuild
 from distinv.runtime.maintenance.replay_failure import (
     OmittedCommand,
@@ -42,7 +44,6 @@ from distinv.runtime.maintenance.replay_failure import (
     commands_in,
     find_crash,
 )
-from distinv.runtime.maintenance.rewind import write_totals
 from distinv.runtime.maintenance.stores import (
     check_not_outvoted,
     first_problem,
@@ -94,6 +95,7 @@ def salvage(source: Path, target: Path) -> Salvaged:
         check_not_outvoted(store)
         if target.resolve().is_relative_to(source.resolve()):
             raise ConfigError(f"{source} must stay unchanged; choose a path outside it")
+        # The lock keeps a server or an `InventoryStore` from writing during the copy.
         if source.is_dir():
             stack.enter_context(locked_for_reading(source))
         elif os.access(f"{store}.lock", os.W_OK):
@@ -112,13 +114,16 @@ def _salvage_readable(source: Path, store: Path, made: Path) -> Salvaged:
     """Copy what the disk can read of a store and its write-ahead log, and salvage the copy."""
     copy = made.with_name("damaged")
     copy_readable(store, copy)  # Unreadable sectors become zeros, and are found as damage.
-    wal, wal_copy = side_file(store, "-wal"), side_file(copy, "-wal")
+    wal = side_file(store, "-wal")
+    wal_copy = side_file(copy, "-wal")
     unreadable = copy_readable(wal, wal_copy) if wal.exists() else []
     if not unreadable:
         return _salvage_and_check(source, copy, made)
     if source.is_dir():
         wal_copy.unlink()  # The journal holds every entry since the last checkpoint.
         return _salvage_and_check(source, copy, made)
+    # Without a journal, only the write-ahead log has the latest commands. Its readable frames may
+    # not give a consistent store, so they are merged into a second copy.
     merged = made.with_name("merged")
     copy_file(copy, merged)
     has_last_commit = merge_readable_frames(wal_copy, unreadable, merged)
@@ -141,6 +146,7 @@ def _joined(*warnings: str) -> str:
 
 
 def _salvage_and_check(source: Path, copy: Path, made: Path) -> Salvaged:
+    """Salvage `copy` into `made`, and raise StoreDamaged unless the result is consistent."""
     try:
         found = _salvage(source, copy, made)
         if problem := read_with(made, first_problem):
@@ -153,39 +159,55 @@ def _salvage_and_check(source: Path, copy: Path, made: Path) -> Salvaged:
 
 
 def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
+    """Write the store `made` from the journal if that suffices, and otherwise from `copy`."""
     state = remaining_state(copy)
     if state is not None and state.protocol > NEWEST_PROTOCOL:
         raise StorageError(f"{source} was written by a later release; upgrade distinv")
-    if source.is_dir() and (found := _from_journal(source, state, made)) is not None:
-        return found
+    if source.is_dir():
+        found = _from_journal(source, state, made)
+        if found is not None:
+            return found
     if state is None or not state.index:
         raise StoreDamaged("it is not a store, or has lost the state row that proves the others")
-    backlog = read_backlog(source, state) if source.is_dir() else Backlog()
-    if source.name == STORE_FILE and source.with_name("journal").is_dir():
-        backlog = Backlog(warning="commands that are only in the server's journal are omitted")
+    return _from_intact_rows(source, copy, state, made)
+
+
+def _from_intact_rows(source: Path, copy: Path, state: StoreState, made: Path) -> Salvaged:
+    """Rebuild the store from the intact rows of `copy`, and apply the journal's later entries."""
+    backlog = _backlog_of(source, state)
     with closing(schema.open_database(str(made), durable=False)) as database, database:
         database.execute("BEGIN")
         database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
-        done = Rebuild(database, state, copy_remains(copy, state, database))
-        done.run()
+        rebuild = Rebuild(database, state, copy_remains(copy, state, database))
+        rebuild.run()
     backlog, omitted = _before_crash(source, backlog, made)
-    if backlog.entries and not _apply_exactly(backlog, made, done):
+    if backlog.entries and not _apply_exactly(backlog, made, rebuild):
         raise StorageError(
             f"the last {len(backlog.entries)} entries of the journal depend on lost data. To go "
             f"on without them, salvage {source / STORE_FILE}, and check the latest orders by hand"
         )
-    if not done.can_replay:
+    if not rebuild.can_replay:
+        # A history with gaps no longer adds up to the stock, so later checks need a new start.
         with closing(schema.open_second(str(made))) as database, database:
             database.execute("BEGIN")
             _restart_history(database)
+    recount = [(sku, location, units) for (sku, location), units in rebuild.recount.items()]
     return Salvaged(
-        tuple(sorted(done.damaged - done.incomplete - {*HISTORY})),
-        tuple(sorted(done.incomplete)),
-        tuple(done.gaps),
-        tuple(sorted((*key, units) for key, units in done.recount.items())),
-        backlog.warning,
+        rebuilt=tuple(sorted(rebuild.damaged - rebuild.incomplete - set(HISTORY))),
+        incomplete=tuple(sorted(rebuild.incomplete)),
+        lost=tuple(rebuild.gaps),
+        recount=tuple(sorted(recount)),
+        warning=backlog.warning,
         omitted=omitted,
     )
+
+
+def _backlog_of(source: Path, state: StoreState) -> Backlog:
+    """Return the journal's entries after `state`, unless the user named only the store file."""
+    backlog = read_backlog(source, state) if source.is_dir() else Backlog()
+    if source.name == STORE_FILE and source.with_name("journal").is_dir():
+        return Backlog(warning="commands that are only in the server's journal are omitted")
+    return backlog
 
 
 def _from_journal(data_dir: Path, state: StoreState | None, made: Path) -> Salvaged | None:
@@ -195,11 +217,12 @@ def _from_journal(data_dir: Path, state: StoreState | None, made: Path) -> Salva
         return None  # Nothing shows how much of the history is missing.
     stored = 0 if state is None else state.index
     if len(journal.entries) < max(1, stored):
-        return None
+        return None  # The journal has been compacted, or ends before the store does.
     if state is not None and stored and not _leads_to(state, journal.entries[:stored], made):
         made.unlink()
         return None
-    rest, omitted = _before_crash(data_dir, evolve(journal, entries=journal.entries[stored:]), made)
+    after_store = evolve(journal, entries=journal.entries[stored:])
+    rest, omitted = _before_crash(data_dir, after_store, made)
     rest.apply_to(made)
     return Salvaged(("everything, from the journal",), warning=rest.warning, omitted=omitted)
 
@@ -240,39 +263,62 @@ def _before_crash(
     return Backlog(entries[:kept], warning), tuple(commands_in(entries[kept:]))
 
 
-def _apply_exactly(backlog: Backlog, made: Path, done: Rebuild) -> bool:
-    """Apply the journal's last entries. Return False if a loss may have changed an outcome."""
-    is_exact = not (done.recount or done.incomplete - {"sessions", "expiries"})
-    is_exact = is_exact and all(gap.keys_kept for gap in done.gaps)
+def _apply_exactly(backlog: Backlog, made: Path, rebuild: Rebuild) -> bool:
+    """Apply the journal's last entries. Return False if a loss may have changed an outcome.
+
+    Clients may have been told the original outcomes, so the salvaged store must not have others.
+    """
+    has_exact_state = _has_exact_state(rebuild)
     with closing(StateMachine(str(made))) as machine:
         for entry in backlog.entries:
-            for each in machine.apply(entry):
-                code = getattr(decode_recorded(each.result), "code", "") if each.result else ""
-                if (
-                    (each.number and not is_exact)
-                    or (each.kind in ("expired", "gap") and "sessions" in done.incomplete)
-                    or (done.gaps and code not in ("", InsufficientStock.code))
-                ):
+            for applied in machine.apply(entry):
+                if _may_differ(applied, rebuild, has_exact_state):
                     return False
     return True
 
 
+def _has_exact_state(rebuild: Rebuild) -> bool:
+    """Return whether the stock, the catalog and the idempotency keys were all recovered."""
+    if rebuild.recount:
+        return False
+    if rebuild.incomplete - {"sessions", "expiries"}:
+        return False
+    return all(gap.keys_kept for gap in rebuild.gaps)
+
+
+def _may_differ(applied: Applied, rebuild: Rebuild, has_exact_state: bool) -> bool:
+    """Return whether the undamaged store may have given a command another outcome."""
+    rejection_code = ""
+    if applied.result:
+        rejection_code = getattr(decode_recorded(applied.result), "code", "")
+    is_command = applied.number != 0  # The others open or close a session.
+    if is_command and not has_exact_state:
+        return True
+    if applied.kind in ("expired", "gap") and "sessions" in rebuild.incomplete:
+        return True  # The command was skipped, perhaps only because its session's row is lost.
+    # A lack of stock depends only on the state. Other rejections may be due to the lost history.
+    return bool(rebuild.gaps) and rejection_code not in ("", InsufficientStock.code)
+
+
 def _restart_history(database: Database) -> None:
     """Make the current state the opening balances, at a seq of its own; see `horizon.Salvage`."""
+    # Earlier releases do not know salvage points, so the store moves to the newest format.
     write_state(database, replace(database.state, protocol=NEWEST_PROTOCOL))
     database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[NEWEST_PROTOCOL]}")
     state = schema.follow_protocol(database)
     if not state.has_opening:
         schema.add_opening(database)
     database.opening.delete(())
-    stock, opening = Replay.of_tables(database), StoredReplay(database, state.horizon)
+    stock = Replay.of_tables(database)
+    opening = StoredReplay(database, state.horizon)
     for name in OPENING_TYPES:
         getattr(opening, name).update(getattr(stock, name))
     opening.write()
     old = state.salvage
+    last_used_seq = max([state.seq, *[skip.seq for skip in state.skips]])
     point = replace(
         old,
-        seq=max([state.seq, *[each.seq for each in state.skips]]) + 1,
+        seq=last_used_seq + 1,
         time_us=state.time_us,
         last_reservation=max([old.last_reservation, *database.reservations.last_key()]),
         last_count=max([old.last_count, *database.counts.last_key()]),

@@ -90,6 +90,7 @@ def verify(path: Path) -> Verified:
 
 
 def _verified_with(backlog: Backlog, store: Path) -> Verified:
+    """Verify the store, and then a copy of it to which the backlog has been applied."""
     found = _verified(store)
     if found.problems:
         return found
@@ -117,13 +118,14 @@ def _with_journal(found: Verified, data_dir: Path) -> Verified:
         applied = applied_index(data_dir)  # Read this first, because the server may be running.
         problem, last_index = _scan_journal(directory)
         is_harmless = False
-        if problem:
+        if problem:  # Damage is harmless if it lies outside every record.
             remains = read_remains(_CachedFiles(), directory)
             is_harmless = remains.is_intact
             last_index = 0 if remains.end is None else remains.end.index
         if last_index < applied:
             is_harmless = False
-            problem = problem or f"{directory} lacks entry {applied}, which the server has applied."
+            if not problem:
+                problem = f"{directory} lacks entry {applied}, which the server has applied."
         if not problem:
             return found
         if not is_harmless:
@@ -171,22 +173,25 @@ def _verified(store: Path) -> Verified:
 
 
 def _compared(store: Path, database: Database) -> Verified:
+    """Compare an open store with its ledger. An unreadable row counts as one more problem."""
     found: list[str] = []
-    state, rows = None, 0
+    seq = 0
+    rows = 0
     try:
         report("checking the file")
         check_copy(database, str(store))
         state = read_state(database)
+        seq = state.seq
         rows = sum(1 for _ in LedgerReader(database).rows())
         # Until its first flush, a new server's store is empty and lacks even the default location.
-        blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
-        for problem in islice(() if blank else problems(database), _PROBLEMS_MAX):
-            found.append(problem)  # Append one at a time, because a later row may be unreadable.
+        if state.index or rows or database.execute("SELECT 1 FROM locations").fetchone():
+            for problem in islice(problems(database), _PROBLEMS_MAX):
+                found.append(problem)  # One at a time, because a later row may be unreadable.
     except NewerSchema:
         raise
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))
-    return Verified(store, 0 if state is None else state.seq, rows, tuple(dict.fromkeys(found)))
+    return Verified(store, seq, rows, tuple(dict.fromkeys(found)))
 
 
 async def compare_with_log(store: Path, log: str | LogFactory) -> str:
@@ -206,21 +211,25 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
         LogUnavailable: The log service cannot be reached.
     """
     state = state_of(store)
-    last, voters, voters_index = state.position, state.voters, state.voters_index
+    last = state.position
+    voters = state.voters
+    voters_index = state.voters_index
     if store.name == STORE_FILE:
         for entry in read_tail(store.with_name("journal"), last).entries:
             last = entry.position
             if entry.kind == EntryKind.VOTERS:
-                voters, voters_index = decode_voters(entry.payload), entry.index
-    if voters is None or voters.voters:
+                voters = decode_voters(entry.payload)
+                voters_index = entry.index
+    if voters is None or voters.voters:  # On a shared log, the voter set is empty.
         raise ConfigError(f"{store} does not belong to a server on a shared log; omit --log")
-    chosen, number = Plugins().log(log, voters.cluster_name), last.index - voters_index
+    chosen = Plugins().log(log, voters.cluster_name)
+    number = last.index - voters_index  # Record 1 became the entry after the one with the voters.
     async with aclosing(await chosen.open_read_only()) as opened:
         header = await opened.get(records.HEADER)
         if header is None or records.decode_header_untrusted(header).voters != voters:
             return f"{chosen.label} is not the log of this store; check the URL"
         if not number:
-            return ""
+            return ""  # The store has not received any record yet.
         if await opened.last_index() >= number:
             record = (await read_range(opened, number, number))[0]
             if record.number > number:
