@@ -10,9 +10,9 @@ import argparse
 import json
 import logging
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Literal, TextIO
+from typing import Any, NamedTuple, TextIO
 
 from distinv._util.times import (
     format_short_time,
@@ -97,23 +97,36 @@ class JsonLogFormatter(logging.Formatter):
         return json.dumps(fields)
 
 
+class _Column(NamedTuple):
+    heading: str
+    cells: Sequence[str]
+    is_numeric: bool
+    """Whether the column is aligned to the right."""
+    is_prose: bool
+    """Whether the column has free text, which may be wrapped."""
+
+
 def print_table(
     columns: Sequence[str], rows: Sequence[Sequence[object]], *, title: str = ""
 ) -> None:
     """Print a table with right-aligned numbers. On a terminal, use rich if it is installed."""
     title = sanitize(title)
-    cells = [[_cell(value) for value in row] for row in rows]
-    right = [
-        any(row[at] is not None for row in rows)
-        and all(isinstance(row[at], int | float | None) for row in rows)
-        for at in range(len(columns))
+    table = [
+        _column(heading, [row[index] for row in rows]) for index, heading in enumerate(columns)
     ]
-    prose = [
-        any(isinstance(row[at], str) and " " in str(row[at]) for row in rows)
-        for at in range(len(columns))
-    ]
-    if not (sys.stdout.isatty() and _draw(columns, cells, right, prose, title)):
-        _print_plain(columns, cells, right, title)
+    if sys.stdout.isatty() and _draw(table, len(rows), title):
+        return
+    _print_plain(table, title)
+
+
+def _column(heading: str, values: Sequence[object]) -> _Column:
+    present = [value for value in values if value is not None]
+    return _Column(
+        heading,
+        [_cell(value) for value in values],
+        is_numeric=bool(present) and all(isinstance(value, int | float) for value in present),
+        is_prose=any(isinstance(value, str) and " " in str(value) for value in present),
+    )
 
 
 def _cell(value: object) -> str:
@@ -128,18 +141,11 @@ def _cell(value: object) -> str:
     return sanitize(value)
 
 
-def _draw(
-    columns: Sequence[str],
-    cells: Sequence[Sequence[str]],
-    right: Sequence[bool],
-    prose: Sequence[bool],
-    title: str,
-) -> bool:
+def _draw(columns: Sequence[_Column], row_count: int, title: str) -> bool:
     """Draw a table with rich, or return False if rich is not installed.
 
-    Only columns of free text are wrapped, because a broken address cannot be copied. A table that
-    is too wide loses its frame, then its empty columns, then its wide gaps. After that, the
-    terminal wraps the lines.
+    A table that is too wide loses its frame, then its empty columns, then its wide gaps. After
+    that, the terminal wraps the lines.
     """
     try:
         from rich import box
@@ -150,48 +156,57 @@ def _draw(
     except ImportError:
         return False
     console = Console()
-    widths, least = [], []
-    for at, column in enumerate(columns):
-        texts = [column, *(row[at] for row in cells)]
-        widths.append(max(map(cell_len, texts)))
-        longest = max(cell_len(word) for text in texts for word in text.split(" "))
-        least.append(min(longest, _WORD_MAX) if prose[at] else widths[-1])
-    shown_columns = list(range(len(columns)))
-    framed = sum(widths) + 3 * len(columns) + 1 <= console.width
-    if cells and not framed:
-        shown_columns = [at for at in shown_columns if any(row[at] for row in cells)]
-    needed = sum(least[at] for at in shown_columns)
-    gap = 2 if needed + 2 * len(shown_columns) <= console.width else 1
-    table = Table(
-        title=Text(title) if title else None,
-        title_justify="left",
-        box=box.HEAVY_HEAD if framed else None,
-        padding=(0, 1) if framed else (0, gap, 0, 0),
-        pad_edge=framed,
-    )
-    for at in shown_columns:
-        justify: Literal["left", "right"] = "right" if right[at] else "left"
+    table = Table(title=Text(title) if title else None, title_justify="left", box=box.HEAVY_HEAD)
+    # A frame adds a rule and two spaces to each column, and one more rule at the end.
+    framed_width = sum(_width(column, cell_len) + 3 for column in columns) + 1
+    if framed_width > console.width:
+        if row_count:
+            columns = [column for column in columns if any(column.cells)]
+        text_width = sum(_least_width(column, cell_len) for column in columns)
+        gap = 2 if text_width + 2 * len(columns) <= console.width else 1
+        table.box = None
+        table.padding = (0, gap, 0, 0)
+        table.pad_edge = False
+        # With less room than this, rich would cut cells short.
+        console.width = max(console.width, text_width + gap * len(columns))
+    for column in columns:
         table.add_column(
-            Text(columns[at]), justify=justify, no_wrap=not prose[at], min_width=least[at]
+            Text(column.heading),
+            justify="right" if column.is_numeric else "left",
+            no_wrap=not column.is_prose,
+            min_width=_least_width(column, cell_len),
         )
-    for row in cells:
-        table.add_row(*(Text(row[at]) for at in shown_columns))
-    if not framed:
-        console.width = max(console.width, needed + gap * len(shown_columns))
+    for index in range(row_count):
+        table.add_row(*(Text(column.cells[index]) for column in columns))
     console.print(table, crop=False)
     return True
 
 
-def _print_plain(
-    columns: Sequence[str], cells: Sequence[Sequence[str]], right: Sequence[bool], title: str
-) -> None:
-    widths = [
-        max(len(text) for text in (column, *(row[at] for row in cells)))
-        for at, column in enumerate(columns)
-    ]
+def _width(column: _Column, measure: Callable[[str], int]) -> int:
+    """Return the width that a column needs without wrapping."""
+    return max(map(measure, (column.heading, *column.cells)))
+
+
+def _least_width(column: _Column, measure: Callable[[str], int]) -> int:
+    """Return the width to which a column can be wrapped.
+
+    Only columns of free text are wrapped, because a broken address cannot be copied.
+    """
+    if not column.is_prose:
+        return _width(column, measure)
+    words = [word for text in (column.heading, *column.cells) for word in text.split(" ")]
+    return min(max(map(measure, words)), _WORD_MAX)
+
+
+def _print_plain(columns: Sequence[_Column], title: str) -> None:
+    widths = [_width(column, len) for column in columns]
+    right = [column.is_numeric for column in columns]
+    headings = [column.heading for column in columns]
+    rules = ["-" * width for width in widths]
+    rows = zip(*[column.cells for column in columns])
     if title:
         print(title)
-    for row in ([*columns], ["-" * width for width in widths], *cells):
+    for row in (headings, rules, *rows):
         print(_aligned(row, widths, right))
 
 
@@ -214,6 +229,6 @@ class RunningTable:
     def add(self, *row: object) -> None:
         """Print a row. Trailing cells may be omitted."""
         cells = [_cell(value) for value in row]
-        for at, text in enumerate(cells):
-            self._widths[at] = max(self._widths[at], len(text))
+        for index, text in enumerate(cells):
+            self._widths[index] = max(self._widths[index], len(text))
         print(_aligned(cells, self._widths, self._right), flush=True)

@@ -11,7 +11,7 @@ import pytest
 from command_line import CommandLine, stocked
 
 from distinv import ImportReport, InventoryStore, LineError
-from distinv.cli.files.commands import _summary
+from distinv.cli.files.report import summary_of
 
 Write: TypeAlias = Callable[..., str]
 
@@ -131,9 +131,9 @@ def test_partial_import_advises_resuming_with_the_same_file() -> None:
     nothing = ImportReport("x", lines=9, applied=0, replayed=0, refused=1, errors=wrong, seq=0)
     part = ImportReport("x", lines=9, applied=2, replayed=0, refused=1, errors=wrong, seq=7)
     every = ImportReport("x", lines=1, applied=0, replayed=0, refused=1, errors=wrong, seq=0)
-    assert "Correct the file" in _summary(nothing)
-    assert "Correct the file" in _summary(every)
-    assert "the unchanged file with --skip-errors" in _summary(part)
+    assert "Correct the file" in summary_of(nothing)
+    assert "Correct the file" in summary_of(every)
+    assert "the unchanged file with --skip-errors" in summary_of(part)
 
 
 def test_export_writes_a_file_and_reports_its_seq_and_digest(

@@ -86,32 +86,64 @@ async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, b
 
 
 def show(found: ClusterStatus, *, digest: bool = False) -> None:
+    """Print the headline, the table of servers, and one line for each remark."""
+    say(headline(found))
+    _print_servers(found, digest=digest)
+    for line in _remarks(found):
+        say(line)
+
+
+def _print_servers(found: ClusterStatus, *, digest: bool) -> None:
+    columns = [*COLUMNS, "digest"] if digest else [*COLUMNS]
+    if found.log:  # A shared log has no votes and no quorum.
+        columns = [name for name in columns if name not in _OF_CONSENSUS]
+    rows = []
+    for server in found.servers:
+        values = dict(zip((*COLUMNS, "digest"), row(server)))
+        rows.append([values[name] for name in columns])
+    print_table(columns, rows)
+
+
+def _remarks(found: ClusterStatus) -> list[str]:
+    """Return the lines that follow the table."""
+    lines = [
+        *describe_transports(found.servers),
+        *found.unchecked,
+        *_describe_free_space(found.servers),
+        *found.log_problems,
+        *found.log_warnings,
+        *found.other_limits,
+        *found.put_back,
+        *found.store_problems,
+        *found.low_disk,
+        *found.filling_limits,
+        *found.forks,
+        *found.chosen_plugins,
+        *found.mixed_plugins,
+        *found.missing_plugins,
+    ]
+    if len(found.keys) > 1:
+        lines.append("a key rotation is in progress:")
+        lines += map(describe_key, found.keys)
+    if abs(found.time_ahead_us or 0) > TIME_APART_US:
+        lines.append(
+            "the cluster time is far from the leader's clock; run `distinv doctor` for details"
+        )
+    return lines
+
+
+def _describe_free_space(servers: Iterable[ServerStatus]) -> list[str]:
+    """Return a line with each server's free disk space, unless no server reports it."""
     from distinv.client.status import size_text
 
-    say(headline(found))
-    columns = (*COLUMNS, "digest") if digest else COLUMNS
-    shown = [at for at, name in enumerate(columns) if not (found.log and name in _OF_CONSENSUS)]
-    rows = [[row(server)[at] for at in shown] for server in found.servers]
-    print_table([columns[at] for at in shown], rows)
-    for line in (*describe_transports(found.servers), *found.unchecked):
-        say(line)
-    free = [
+    sizes = [
         f"{server.name} {size_text(server.disk_free_bytes)}"
-        for server in found.servers
+        for server in servers
         if server.disk_free_bytes is not None
     ]
-    if free:
-        say(f"free disk space: {', '.join(free)}")
-    for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
-        say(line)
-    for line in (*found.store_problems, *found.low_disk, *found.filling_limits, *found.forks):
-        say(line)
-    for line in (*found.chosen_plugins, *found.mixed_plugins, *found.missing_plugins):
-        say(line)
-    if len(found.keys) > 1:
-        say("a key rotation is in progress:", *map(describe_key, found.keys))
-    if abs(found.time_ahead_us or 0) > TIME_APART_US:
-        say("the cluster time is far from the leader's clock; run `distinv doctor` for details")
+    if not sizes:
+        return []
+    return [f"free disk space: {', '.join(sizes)}"]
 
 
 def describe_transports(servers: Iterable[ServerStatus | KnownServer]) -> list[str]:
@@ -120,8 +152,10 @@ def describe_transports(servers: Iterable[ServerStatus | KnownServer]) -> list[s
     for server in servers:
         if server.transport is not None:
             names.setdefault(server.transport, []).append(server.name)
+    if names.keys() <= {"udp"}:
+        return []
     parts = [f"{medium} to {', '.join(names[medium])}" for medium in sorted(names)]
-    return [] if names.keys() <= {"udp"} else [f"transport: {'; '.join(parts)}"]
+    return [f"transport: {'; '.join(parts)}"]
 
 
 def describe_key(key: KeyStatus) -> str:
@@ -133,9 +167,9 @@ def describe_key(key: KeyStatus) -> str:
 
 def headline(found: ClusterStatus) -> str:
     if found.log is not None:
-        serving = sum(server.role == "relay" for server in found.servers)
+        serving = [server for server in found.servers if server.role == "relay"]
         return (
-            f"cluster {found.name} ({found.cluster_id:016x}) on {found.log}: {serving} of "
+            f"cluster {found.name} ({found.cluster_id:016x}) on {found.log}: {len(serving)} of "
             f"{len(found.servers)} servers are serving"
         )
     leader = f"leader {found.leader}" if found.leader else "no leader"

@@ -11,6 +11,7 @@ from distinv.cli.cluster.status import describe_key
 from distinv.cli.doctor.beacon_listener import Observations, SeenServer
 from distinv.client.admin.plugin_differences import chosen_plugins, missing_plugins, mixed_plugins
 from distinv.client.status import (
+    ClusterStatus,
     cluster_status,
     describe_unchecked,
     describe_use,
@@ -81,55 +82,42 @@ def diagnose(
     cluster: str, replies: Sequence[StatusReply], seen: Observations = NO_OBSERVATIONS
 ) -> list[Finding]:
     """Return the findings for a cluster, most important first."""
-    members = [reply for reply in replies if reply.role != "blank"]
-    if not replies:
-        found = _no_response(cluster, seen)
-    elif any(reply.log for reply in replies):
-        found = _on_shared_log(cluster, replies, seen)
-    elif not members:
-        found = [_not_bootstrapped(cluster, replies, seen)]
-    else:
-        best = max(members, key=lambda reply: (reply.ballot, reply.last_index))
-        blank = [reply.name for reply in replies if reply.role == "blank"]
-        wiped = _wiped_voters(best, replies)
-        unchecked = _unchecked(best, replies) if seen.uses_tcp else []
-        running = {each.node for each in members} | {each.node for each in unchecked}
-        found = [
-            _leader(best, members, wiped, running),
-            *_missing(best, members, wiped, running),
-            *_learners(best, running),
-            *map(note, sorted(map(describe_unchecked, unchecked))),
-        ]
-        found += [_joining(blank)] if blank else []
-        found += _clocks(members)
-        found += _duplicate_clusters(cluster, best.cluster_id, seen)
-    found += [bad(f"{each}. {_DAMAGE_ADVICE}") for each in store_problems(replies)]
-    found += [warning(f"{each.name} {_REPAIRED}") for each in replies if each.repairs]
-    found += map(bad, low_disk(replies))
-    found += [
-        bad(f"{each.name} {each.snapshot_problem}") for each in replies if each.snapshot_problem
+    return [
+        *_availability(cluster, replies, seen),
+        *_storage(replies),
+        *map(_filling_limit, filling_limits(replies)),
+        *_unfinished_upgrade(replies),
+        *_other_limits(replies),
+        *_plugins(replies),
+        *_rolled_back_disks(replies),
+        *_several_keys(replies),
+        *_duplicates(seen),
+        *_other_keys(seen, is_cause=not replies),
+        *_other_versions(cluster, seen),
     ]
-    found += map(_filling_limit, filling_limits(replies))
-    found += _unfinished_upgrade(replies)
-    found += _other_limits(replies)
-    found += map(note, chosen_plugins(replies))
-    found += map(warning, mixed_plugins(replies))
-    found += map(note, missing_plugins(replies))
-    found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
-    found += _several_keys(replies)
-    found += _duplicates(seen)
-    found += _other_keys(seen, is_cause=not replies)
-    found += _other_versions(cluster, seen)
-    return found
+
+
+def _availability(
+    cluster: str, replies: Sequence[StatusReply], seen: Observations
+) -> list[Finding]:
+    """Report whether the cluster can serve clients, and if it cannot, why not."""
+    if not replies:
+        return _no_response(cluster, seen)
+    if any(reply.log for reply in replies):
+        return _on_shared_log(cluster, replies, seen)
+    if all(reply.role == "blank" for reply in replies):
+        return [_not_bootstrapped(cluster, replies, seen)]
+    return _on_built_in_log(cluster, replies, seen)
 
 
 # --- no server responds ---------------------------------------------------------------------------
 
 
 def _no_response(cluster: str, seen: Observations) -> list[Finding]:
-    silent = [each for each in seen.servers if each.cluster == cluster]
-    if silent:
-        names = _list(_at(each) for each in silent)
+    """Report that no server responds, with the most specific cause that the observations show."""
+    announced = [server for server in seen.servers if server.cluster == cluster]
+    if announced:
+        names = _list(map(_name_and_address, announced))
         return [
             bad(
                 f"servers of cluster {cluster!r} send beacons but do not respond: {names}. Check "
@@ -139,26 +127,33 @@ def _no_response(cluster: str, seen: Observations) -> list[Finding]:
     over = f" over {seen.tried}" if seen.tried else ""
     found = [bad(f"no server of cluster {cluster!r} responds{over}")]
     if seen.working_transport:
-        return [
-            *found,
+        found.append(
             bad(
                 f"the servers respond over {seen.working_transport}. Use --transport "
                 f"{seen.working_transport} or omit the option, or check the firewall and the "
                 "servers' --transport"
-            ),
-        ]
-    if seen.given:
-        known = [each.address for each in seen.notices]
-        return [
-            *found,
-            *(_unresponsive_address(each, seen) for each in seen.given if each not in known),
-        ]
+            )
+        )
+    elif seen.given:
+        # A notice, such as that of a wrong key, gets a finding of its own.
+        explained = [notice.address for notice in seen.notices]
+        for address in seen.given:
+            if address not in explained:
+                found.append(_unresponsive_address(address, seen))
+    else:
+        found += _failed_discovery(cluster, seen)
+    return found
+
+
+def _failed_discovery(cluster: str, seen: Observations) -> list[Finding]:
+    """Report why no beacon of the cluster was received. General advice is the last resort."""
+    found = []
     others = _other_clusters(cluster, seen)
     if others:
         found.append(bad(f"found other clusters: {others}. Check the cluster name"))
     if seen.listen_error:
         found.append(bad(f"cannot listen for beacons: {seen.listen_error}"))
-    if not (others or seen.listen_error or _wrong_keys(seen)):
+    if not found and not _wrong_keys(seen):
         found.append(bad(_discovery_advice(seen)))
     return found
 
@@ -193,9 +188,9 @@ def _discovery_advice(seen: Observations) -> str:
 
 def _other_clusters(cluster: str, seen: Observations) -> str:
     names: dict[str, list[str]] = {}
-    for each in seen.servers:
-        if each.cluster != cluster:
-            names.setdefault(each.cluster, []).append(_at(each))
+    for server in seen.servers:
+        if server.cluster != cluster:
+            names.setdefault(server.cluster, []).append(_name_and_address(server))
     return "; ".join(f"{name!r} ({_list(servers)})" for name, servers in sorted(names.items()))
 
 
@@ -205,13 +200,35 @@ def _other_clusters(cluster: str, seen: Observations) -> str:
 def _on_shared_log(
     cluster: str, replies: Sequence[StatusReply], seen: Observations
 ) -> list[Finding]:
+    """Report the health of a cluster on a shared log, which works while any one server does."""
     relays = [reply for reply in replies if reply.log is not None]
     status = cluster_status(relays, {}, seen.transports)
-    serving = _list(each.name for each in status.servers if each.role == "relay")
-    found = [
-        good(f"serving from {status.log}: {serving}") if serving else bad("no server is serving")
-    ]
+    serving = _names_with_role(status, "relay")
+    if serving:
+        found = [good(f"serving from {status.log}: {serving}")]
+    else:
+        found = [bad("no server is serving")]
     found += [bad(f"{line}. Check that the log service is running") for line in status.log_problems]
+    found += _not_relaying(replies)
+    unreachable = _names_with_role(status, "unreachable")
+    if unreachable:
+        found.append(note(f"unreachable servers (the cluster works without them): {unreachable}"))
+    found += map(note, status.unchecked)
+    found += [bad(f"{line}: stop the servers that use the copied log") for line in status.forks]
+    if status.cluster_id:
+        found += _duplicate_clusters(cluster, status.cluster_id, seen)
+    found += map(note, status.log_warnings)
+    found += _relay_clocks(relays)
+    return found
+
+
+def _names_with_role(status: ClusterStatus, role: str) -> str:
+    return _list(server.name for server in status.servers if server.role == role)
+
+
+def _not_relaying(replies: Sequence[StatusReply]) -> list[Finding]:
+    """Report the servers that do not serve, although the log service is not to blame."""
+    found = []
     for reply in replies:
         if reply.log is None:
             found.append(bad(f"{reply.name} was started without --log, and cannot join"))
@@ -219,39 +236,27 @@ def _on_shared_log(
             found.append(
                 bad(f"{reply.name} is catching up; if this persists, check its log and disk")
             )
-    if gone := _list(each.name for each in status.servers if each.role == "unreachable"):
-        found.append(note(f"unreachable servers (the cluster works without them): {gone}"))
-    found += map(note, status.unchecked)
-    found += [bad(f"{line}: stop the servers that use the copied log") for line in status.forks]
-    found += _duplicate_clusters(cluster, status.cluster_id, seen) if status.cluster_id else []
-    found += map(note, status.log_warnings)
-    relays.sort(key=lambda reply: reply.clock_us)
-    slow, fast = relays[0], relays[-1]
-    if (apart_us := fast.clock_us - slow.clock_us) > CLOCKS_DIFFER_US:
-        text = (
-            f"the clock on {fast.name} is {_duration(apart_us)} ahead of the clock on {slow.name}"
-        )
-        found.append(bad(f"{text}: synchronize the clocks with NTP"))
     return found
 
 
 def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observations) -> Finding:
+    """Report why new servers have not formed a cluster, judging by their `--expect` values."""
     names = sorted(reply.name for reply in replies)
-    ids = {reply.node for reply in replies}
-    expected = sorted({each.expect for each in seen.servers if each.node in ids})
+    answering = {reply.node for reply in replies}
+    # Only beacons carry this value. It is 0 if the option was not given.
+    expect_values = sorted({server.expect for server in seen.servers if server.node in answering})
     text = f"cluster {cluster!r} is not bootstrapped yet. Servers found so far: {_list(names)}"
-    if len(expected) > 1:
-        numbers = ", ".join(str(each or "unset") for each in expected)
+    if len(expect_values) > 1:
+        numbers = ", ".join(str(value or "unset") for value in expect_values)
         return bad(
             f"{text}. Their --expect values differ ({numbers}): start them all with the same value"
         )
-    if expected and expected[0] > len(names):
+    expected = expect_values[0] if expect_values else 0
+    if expected > len(names):
+        return bad(f"{text}. They expect {expected} servers (--expect): start the remaining ones")
+    if 0 < expected < len(names):
         return bad(
-            f"{text}. They expect {expected[0]} servers (--expect): start the remaining ones"
-        )
-    if expected and expected[0] and expected[0] < len(names):
-        return bad(
-            f"{text}. Their --expect value ({expected[0]}) is too low: restart them with the "
+            f"{text}. Their --expect value ({expected}) is too low: restart them with the "
             "actual number of servers"
         )
     return bad(
@@ -260,13 +265,43 @@ def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observ
     )
 
 
+def _on_built_in_log(
+    cluster: str, replies: Sequence[StatusReply], seen: Observations
+) -> list[Finding]:
+    """Report the leader, the voters and the learners of a bootstrapped cluster."""
+    members = [reply for reply in replies if reply.role != "blank"]
+    blank = [reply.name for reply in replies if reply.role == "blank"]
+    # The most up-to-date member has the most reliable list of the cluster's servers.
+    best = max(members, key=lambda reply: (reply.ballot, reply.last_index))
+    wiped = _wiped_voters(best, replies)
+    # Over TCP, a tunnel or a load balancer may expose only some servers, so silence is no failure.
+    unchecked = _unchecked(best, replies) if seen.uses_tcp else []
+    running = {member.node for member in members} | {server.node for server in unchecked}
+    found = [
+        _leader(best, members, wiped, running),
+        *_missing(best, members, wiped, running),
+        *_learners(best, running),
+        *map(note, sorted(map(describe_unchecked, unchecked))),
+    ]
+    if blank:
+        found.append(_joining(blank))
+    found += _clocks(members)
+    found += _duplicate_clusters(cluster, best.cluster_id, seen)
+    return found
+
+
+def _voter_names(best: StatusReply) -> dict[int, str]:
+    """Return the name of each voter by its id."""
+    return {server.node: server.name for server in best.servers if server.votes}
+
+
 def _wiped_voters(best: StatusReply, replies: Sequence[StatusReply]) -> list[str]:
     """Return the names of the voters that have lost their data.
 
     Such a voter does not respond, but a new server with the same name does. This happens, for
     example, when a server runs in a container without a volume.
     """
-    voters = {each.node: each.name for each in best.servers if each.votes}
+    voters = _voter_names(best)
     answering = {reply.node for reply in replies}
     new = {reply.name for reply in replies if reply.node not in voters}
     return [name for node, name in voters.items() if node not in answering and name in new]
@@ -275,39 +310,52 @@ def _wiped_voters(best: StatusReply, replies: Sequence[StatusReply]) -> list[str
 def _unchecked(best: StatusReply, replies: Sequence[StatusReply]) -> list[ServerInfo]:
     """Return the servers that did not answer, although the cluster is in contact with them."""
     answering = {reply.node for reply in replies}
-    return [each for each in best.servers if each.node not in answering and is_running(each)]
+    return [
+        server for server in best.servers if server.node not in answering and is_running(server)
+    ]
 
 
 def _leader(
     best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[str], running: set[int]
 ) -> Finding:
-    voters = {each.node: each.name for each in best.servers if each.votes}
-    needed = len(voters) // 2 + 1
+    """Report which server leads the cluster, or why none does."""
+    voters = _voter_names(best)
     leaders = [reply for reply in members if reply.role == "leader"]
     if leaders:
+        # A deposed leader may not have noticed its successor yet.
         newest = max(leaders, key=lambda reply: reply.ballot)
         return good(
             f"{newest.name} is the leader in term {newest.ballot.term}; voters: {len(voters)}"
         )
-    followed = [reply for reply in members if reply.leader and not reply.no_quorum_us]
+    followers = [reply for reply in members if reply.leader and not reply.no_quorum_us]
     # One follower is enough evidence: a leader without a majority steps down within a second.
-    if followed:
-        return _unreachable_leader(best, followed, running - {each.node for each in members})
-    here = [name for node, name in voters.items() if node in running]
-    gone = [name for node, name in voters.items() if node not in running]
-    since = max((reply.no_quorum_us for reply in members), default=0)
-    lasting = f" for {since // SECOND} s" if since >= SECOND else ""
-    votes = f"no leader{lasting}: {needed} of {len(voters)} votes needed, available: "
-    if len(here) >= needed:
+    if followers:
+        unchecked = running - {member.node for member in members}
+        return _unreachable_leader(best, followers, unchecked)
+    leaderless_us = max((reply.no_quorum_us for reply in members), default=0)
+    return _no_leader(voters, running, wiped, leaderless_us)
+
+
+def _no_leader(
+    voters: dict[int, str], running: set[int], wiped: Sequence[str], leaderless_us: int
+) -> Finding:
+    """Report whether enough voters run to elect a leader, and how to get the others back."""
+    majority = len(voters) // 2 + 1
+    available = [name for node, name in voters.items() if node in running]
+    lasting = f" for {leaderless_us // SECOND} s" if leaderless_us >= SECOND else ""
+    text = (
+        f"no leader{lasting}: {majority} of {len(voters)} votes needed, available: {len(available)}"
+    )
+    if len(available) >= majority:
         return bad(
-            f"{votes}{len(here)}. An election normally takes less than a second. If this "
-            f"persists, check the logs and disks of {_list(here)}, and make sure that these "
-            "servers can reach each other"
+            f"{text}. An election normally takes less than a second. If this persists, check the "
+            f"logs and disks of {_list(available)}, and make sure that these servers can reach "
+            "each other"
         )
-    text = f"{votes}{len(here)} ({_list(here) or 'none'})"
-    away = [name for name in gone if name not in wiped]
-    if away:
-        text += f". Restart these servers: {_list(away)}"
+    text += f" ({_list(available) or 'none'})"
+    stopped = [name for node, name in voters.items() if node not in running and name not in wiped]
+    if stopped:
+        text += f". Restart these servers: {_list(stopped)}"
     if wiped:
         text += (
             f". These servers lost their data and their votes: {_list(wiped)}. If their old data "
@@ -320,33 +368,38 @@ def _leader(
 
 
 def _unreachable_leader(
-    best: StatusReply, followed: Sequence[StatusReply], unchecked: set[int]
+    best: StatusReply, followers: Sequence[StatusReply], unchecked: set[int]
 ) -> Finding:
-    newest = max(followed, key=lambda reply: reply.ballot)
-    infos = {each.node: each for each in best.servers}
-    info = infos.get(newest.leader)
-    name = f"{newest.leader:016x}" if info is None else info.name
-    where = "" if info is None or info.address is None else f" at {format_address(info.address)}"
+    """Report a leader that has not replied itself, but is named by its followers."""
+    newest = max(followers, key=lambda reply: reply.ballot)
+    servers = {server.node: server for server in best.servers}
+    leader = servers.get(newest.leader)
+    name = f"{newest.leader:016x}" if leader is None else leader.name
     text = (
         f"{name} is the leader in term {newest.ballot.term} according to "
-        f"{_list(each.name for each in followed)}"
+        f"{_list(follower.name for follower in followers)}"
     )
     if newest.leader in unchecked:
         return good(f"{text}; commands are forwarded to it")
+    where = ""
+    if leader is not None and leader.address is not None:
+        where = f" at {format_address(leader.address)}"
     return bad(f"{text}, but does not respond. Check that this machine can reach it{where}")
 
 
 def _missing(
     best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[str], running: set[int]
 ) -> list[Finding]:
+    """Report the voters that are unreachable or have lost their data."""
     found = []
-    for each in best.servers:
-        if not each.votes or each.name in wiped:
+    for server in best.servers:
+        if not server.votes or server.name in wiped:
             continue
-        if each.role == "unreachable" or each.node not in running:
-            is_local = best.leader and is_running(each)
-            where = " from this machine, but the other servers reach it" if is_local else ""
-            found.append(bad(f"voter {each.name} is unreachable{where}"))
+        if server.role == "unreachable" or server.node not in running:
+            others_reach_it = best.leader and is_running(server)
+            where = " from this machine, but the other servers reach it" if others_reach_it else ""
+            found.append(bad(f"voter {server.name} is unreachable{where}"))
+    # Without a leader, `_no_leader` names these servers, with other advice.
     if wiped and any(reply.role == "leader" for reply in members):
         found.append(
             bad(
@@ -358,11 +411,17 @@ def _missing(
     return found
 
 
-def _learners(best: StatusReply, here: set[int]) -> list[Finding]:
+def _learners(best: StatusReply, running: set[int]) -> list[Finding]:
     """Report the learners. Having learners is not a problem, even if they are unreachable."""
-    rest = [each for each in best.servers if not each.votes]
-    learners = [each.name for each in rest if each.role == "learner" and each.node in here]
-    gone = [each.name for each in rest if each.role == "unreachable" or each.node not in here]
+    non_voters = [server for server in best.servers if not server.votes]
+    learners = [
+        server.name for server in non_voters if server.role == "learner" and server.node in running
+    ]
+    gone = [
+        server.name
+        for server in non_voters
+        if server.role == "unreachable" or server.node not in running
+    ]
     found = []
     if learners:
         found.append(
@@ -381,6 +440,32 @@ def _joining(blank: Sequence[str]) -> Finding:
         f"these servers have not joined the cluster yet: {_list(blank)}. Joining takes seconds "
         "once there is a leader; if this persists, check their logs"
     )
+
+
+# --- storage and plugins --------------------------------------------------------------------------
+
+
+def _storage(replies: Sequence[StatusReply]) -> list[Finding]:
+    """Report damaged and repaired stores, disks that fill up, and failing snapshots."""
+    found = [bad(f"{problem}. {_DAMAGE_ADVICE}") for problem in store_problems(replies)]
+    found += [warning(f"{reply.name} {_REPAIRED}") for reply in replies if reply.repairs]
+    found += map(bad, low_disk(replies))
+    for reply in replies:
+        if reply.snapshot_problem:
+            found.append(bad(f"{reply.name} {reply.snapshot_problem}"))
+    return found
+
+
+def _rolled_back_disks(replies: Sequence[StatusReply]) -> list[Finding]:
+    return [note(f"{line}. {_ROLLBACK_ADVICE}") for line in put_back(replies)]
+
+
+def _plugins(replies: Sequence[StatusReply]) -> list[Finding]:
+    return [
+        *map(note, chosen_plugins(replies)),
+        *map(warning, mixed_plugins(replies)),
+        *map(note, missing_plugins(replies)),
+    ]
 
 
 # --- limits that fill up --------------------------------------------------------------------------
@@ -421,7 +506,7 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
 
     The comparison is accurate to a few seconds, the time it takes to collect the replies.
     """
-    leaders = [each for each in members if each.role == "leader" and each.clock_us]
+    leaders = [member for member in members if member.role == "leader" and member.clock_us]
     if not leaders:
         return []
     leader = max(leaders, key=lambda reply: reply.ballot)
@@ -443,17 +528,29 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
                 "most other clocks. Synchronize the clocks with NTP"
             )
         )
-    for each in members:
-        off_us = each.clock_us - leader.clock_us
-        if each.clock_us and abs(off_us) > CLOCKS_DIFFER_US:
+    for member in members:
+        off_us = member.clock_us - leader.clock_us
+        if member.clock_us and abs(off_us) > CLOCKS_DIFFER_US:
             where = "ahead of" if off_us > 0 else "behind"
             found.append(
                 bad(
-                    f"the clock on {each.name} is {_duration(abs(off_us))} {where} the clock on "
+                    f"the clock on {member.name} is {_duration(abs(off_us))} {where} the clock on "
                     f"{leader.name}: synchronize the clocks with NTP"
                 )
             )
     return found
+
+
+def _relay_clocks(relays: Sequence[StatusReply]) -> list[Finding]:
+    """Compare the fastest clock with the slowest, because a shared log has no leader."""
+    by_clock = sorted(relays, key=lambda reply: reply.clock_us)
+    slow = by_clock[0]
+    fast = by_clock[-1]
+    apart_us = fast.clock_us - slow.clock_us
+    if apart_us <= CLOCKS_DIFFER_US:
+        return []
+    text = f"the clock on {fast.name} is {_duration(apart_us)} ahead of the clock on {slow.name}"
+    return [bad(f"{text}: synchronize the clocks with NTP")]
 
 
 def _duration(us: int) -> str:
@@ -471,13 +568,12 @@ def _duration(us: int) -> str:
 def _duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> list[Finding]:
     """Report other clusters with the same name. Such clusters never merge."""
     others: dict[str, list[str]] = {}
-    for each in seen.servers:
-        if each.cluster == cluster and each.cluster_id not in (0, cluster_id):
-            others.setdefault(f" ({each.cluster_id:016x})", []).append(_at(each))
-    noticed = [
-        format_address(each.address) for each in seen.notices if each.kind == "foreign_cluster"
-    ]
-    if noticed and not others:
+    for server in seen.servers:
+        # The id is 0 until a server has joined a cluster.
+        if server.cluster == cluster and server.cluster_id not in (0, cluster_id):
+            others.setdefault(f" ({server.cluster_id:016x})", []).append(_name_and_address(server))
+    noticed = _noticed_addresses(seen, "foreign_cluster")
+    if noticed and not others:  # A notice says less than a beacon: it has no id or name.
         others[""] = noticed
     return [
         bad(
@@ -489,15 +585,17 @@ def _duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> li
 
 
 def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
+    """Report the limits in which servers differ from the most up-to-date one."""
     if not replies:
         return []
     newest = max(replies, key=lambda reply: (reply.ballot, reply.role == "leader", reply.commit))
     return [
         bad(
-            f"{each}. Configure the same limits on all servers, and restart any server that you "
-            "changed, or set the limit with `distinv limits`; see docs/reference/configuration.md"
+            f"{difference}. Configure the same limits on all servers, and restart any server "
+            "that you changed, or set the limit with `distinv limits`; see "
+            "docs/reference/configuration.md"
         )
-        for each in other_limits(newest, replies)
+        for difference in other_limits(newest, replies)
     ]
 
 
@@ -508,10 +606,12 @@ def _unfinished_upgrade(replies: Sequence[StatusReply]) -> list[Finding]:
     if protocol and not reasons:  # A leader of an earlier release reports neither field.
         old = [reply.name for reply in replies if not reply.protocol]
         reasons = [f"{name} runs an earlier release; upgrade it" for name in old]
+    if not reasons:
+        return []
     effect = f"the cluster still uses protocol {protocol}, so newer features are unavailable"
     if protocol < Since.INDEXES:
         effect += " and the number of idempotency keys is limited"
-    return [warning(f"{effect}: {'. '.join(reasons)}")] if reasons else []
+    return [warning(f"{effect}: {'. '.join(reasons)}")]
 
 
 def _several_keys(replies: Sequence[StatusReply]) -> list[Finding]:
@@ -530,16 +630,16 @@ def _duplicates(seen: Observations) -> list[Finding]:
         f"{_list(sorted(format_address(run.address) for run in runs))}"
         for runs in seen.duplicates()
     ]
-    noticed = [format_address(each.address) for each in seen.notices if each.kind == "same_id"]
+    noticed = _noticed_addresses(seen, "same_id")
     if noticed and not found:
         found = [f"two processes have the same server id; one is at {_list(sorted(noticed))}"]
     return [
         bad(
-            f"{each}. Was a data directory copied? The newer process stops as soon as the two "
-            'processes can reach each other. If this persists, stop one of them (see "Copied '
+            f"{duplicate}. Was a data directory copied? The newer process stops as soon as the two "
+            'processes can reach duplicate other. If this persists, stop one of them (see "Copied '
             'data directory" in docs/run/operations.md)'
         )
-        for each in found
+        for duplicate in found
     ]
 
 
@@ -552,7 +652,7 @@ def _other_keys(seen: Observations, *, is_cause: bool) -> list[Finding]:
     keys = _wrong_keys(seen)
     if not keys:
         return []
-    places = "; ".join(f"{format_address(each.address)}: {each.detail}" for each in keys)
+    places = "; ".join(f"{format_address(notice.address)}: {notice.detail}" for notice in keys)
     text = (
         f"servers with a different key: {places}. All servers and clients of a cluster need the "
         "same --key FILE (or DISTINV_KEY)"
@@ -561,30 +661,35 @@ def _other_keys(seen: Observations, *, is_cause: bool) -> list[Finding]:
 
 
 def _other_versions(cluster: str, seen: Observations) -> list[Finding]:
+    """Report the servers whose release is too old or too new for this client."""
     versions = {
-        format_address(each.address): each.detail
-        for each in seen.notices
-        if each.kind == "version_mismatch"
+        format_address(notice.address): notice.detail
+        for notice in seen.notices
+        if notice.kind == "version_mismatch"
     }
-    for each in seen.servers:
-        if each.cluster == cluster and not common_protocol(each.speaks, PROTOCOL_VERSIONS):
-            versions[format_address(each.address)] = mismatch(each.speaks, PROTOCOL_VERSIONS)
+    for server in seen.servers:
+        if server.cluster == cluster and not common_protocol(server.speaks, PROTOCOL_VERSIONS):
+            versions[format_address(server.address)] = mismatch(server.speaks, PROTOCOL_VERSIONS)
     return [
         bad(f"no protocol version in common with {where}: {detail}. Upgrade the older side")
         for where, detail in sorted(versions.items())
     ]
 
 
+def _noticed_addresses(seen: Observations, kind: str) -> list[str]:
+    return [format_address(notice.address) for notice in seen.notices if notice.kind == kind]
+
+
 def _wrong_keys(seen: Observations) -> list[Notice]:
     """Return one wrong-key notice per address."""
-    found = {each.address: each for each in seen.notices if each.kind == "wrong_key"}
+    found = {notice.address: notice for notice in seen.notices if notice.kind == "wrong_key"}
     return [found[address] for address in sorted(found)]
 
 
 # --- formatting -----------------------------------------------------------------------------------
 
 
-def _at(server: SeenServer) -> str:
+def _name_and_address(server: SeenServer) -> str:
     return f"{server.name} at {format_address(server.address)}"
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 import anyio
@@ -31,36 +31,59 @@ async def check_transports(
     servers = [server for server in known if server.node in answers]
     found = [note(line) for line in describe_transports(servers)]
     if client_transport_of(options) is not None:
-        return found
-    if names := ", ".join(server.name for server in servers if server.transport == "tcp"):
-        found.append(
-            note(
-                f"UDP does not reach {names}, but TCP does. This is normal behind a firewall, a "
-                "load balancer or a tunnel; --transport tcp skips the attempt on UDP"
-            )
+        return found  # The user chose a transport, so the other one is of no interest.
+    found += _fallback_to_tcp(servers)
+    found += await _unreachable_on_tcp(options, servers, answers)
+    return found
+
+
+def _fallback_to_tcp(servers: Sequence[KnownServer]) -> list[Finding]:
+    """Report the servers that were reached on TCP, which the client tries only after UDP."""
+    names = ", ".join(server.name for server in servers if server.transport == "tcp")
+    if not names:
+        return []
+    return [
+        note(
+            f"UDP does not reach {names}, but TCP does. This is normal behind a firewall, a "
+            "load balancer or a tunnel; --transport tcp skips the attempt on UDP"
         )
+    ]
+
+
+async def _unreachable_on_tcp(
+    options: argparse.Namespace, servers: Sequence[KnownServer], answers: Mapping[int, StatusReply]
+) -> list[Finding]:
+    """Try TCP with the servers that were reached on UDP, and report those that do not answer."""
     on_udp = [server for server in servers if server.transport == "udp"]
     # Earlier releases have no TCP, and do not report their multicast.
-    wanted = {server.node for server in on_udp if answers[server.node].multicast}
-    addresses = [each.address for each in on_udp if each.address and each.node in wanted]
-    on_tcp = await _answering(options, "tcp", addresses, wanted) if addresses else set()
-    for server in on_udp:
-        if server.node not in on_tcp:
-            cause = (
-                "A firewall blocks the port, the server runs with --transport udp, or its TCP "
-                "port was in use when it started (see its log)"
-                if server.node in wanted
-                else "It runs an earlier release"
-            )
-            text = f"{server.name} does not answer on TCP, so only clients with UDP can reach it"
-            found.append(note(f"{text}. {cause}"))
-    return found
+    with_tcp = {server.node for server in on_udp if answers[server.node].multicast}
+    addresses = [server.address for server in on_udp if server.address and server.node in with_tcp]
+    answering: set[int] = set()
+    if addresses:
+        answering = await _answering(options, "tcp", addresses, with_tcp)
+    return [
+        _no_tcp(server.name, is_supported=server.node in with_tcp)
+        for server in on_udp
+        if server.node not in answering
+    ]
+
+
+def _no_tcp(name: str, *, is_supported: bool) -> Finding:
+    text = f"{name} does not answer on TCP, so only clients with UDP can reach it"
+    if not is_supported:
+        return note(f"{text}. It runs an earlier release")
+    return note(
+        f"{text}. A firewall blocks the port, the server runs with --transport udp, or its TCP "
+        "port was in use when it started (see its log)"
+    )
 
 
 async def working_transport(options: argparse.Namespace, given: Sequence[Address]) -> str:
     """Return the built-in transport that the user did not choose, if the servers answer on it."""
     other = _OTHER.get(options.transport)
-    return other if other is not None and await _answering(options, other, given, set()) else ""
+    if other is not None and await _answering(options, other, given, set()):
+        return other
+    return ""
 
 
 async def _answering(

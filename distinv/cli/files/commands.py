@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 from distinv.cli.connection import with_client
+from distinv.cli.files.report import show_details, show_preview, some_names, summary_of
 from distinv.cli.files.undo import run_undo
 from distinv.cli.options import Commands, add_client, add_partitions
-from distinv.cli.output import print_json, print_table, say, show_lines
+from distinv.cli.output import print_json, say, show_lines
 from distinv.cli.problems import DONE, REJECTED, describe, exit_status
 from distinv.cli.times import add_moment
 from distinv.errors import AnswerNeeded, InvalidRequest
@@ -18,7 +19,6 @@ from distinv.errors import AnswerNeeded, InvalidRequest
 if TYPE_CHECKING:
     from distinv.model import ImportReport
 
-_SHOWN = 20
 _SHARED_OPTIONS = (
     "format",
     "import_id",
@@ -255,44 +255,48 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
     from distinv.cli.files.questions import as_count_options, as_options, lines_of
     from distinv.files.questions import asking, respelled, respelled_report
 
-    spell = as_count_options if arguments["kind"] == "count" else as_options
-    restarts = arguments["kind"] == "set" and options.import_id is None
+    kind = arguments["kind"]
+    spell = as_count_options if kind == "count" else as_options
+    # A stock list has no id by default, so a second run cannot tell which lines were applied.
+    restarts = kind == "set" and options.import_id is None
     if not options.dry_run:
         options.cut_short = _CUT_SHORT_SET if restarts else _CUT_SHORT
     try:
         report = respelled_report(_import_file(options, arguments), spell)
     except AnswerNeeded as error:
-        questions = [respelled(each, spell) for each in error.questions]
+        questions = [respelled(question, spell) for question in error.questions]
         say(*lines_of(questions, "distinv: "), to=sys.stderr)
         if options.json:
             print_json({"error": describe(asking(*questions))})
         return exit_status(error)
     if report.unconfirmed and not options.remember:
         say(
-            f"warning: guessed the roles of {_some(report.unconfirmed, len(report.unconfirmed))}. "
+            f"warning: guessed the roles of {some_names(report.unconfirmed)}. "
             "Confirm the layout at a terminal, or check and save it with --dry-run --remember NAME",
             to=sys.stderr,
         )
     if options.json:
         print_json(report)
     else:
-        if arguments["kind"] != "count" and (report.seq or report.applied + report.replayed):
-            say(f"import id: {report.import_id}")
-        _show(report)
-        summary = _summary(report, restarts=restarts, has_orders=arguments["kind"] == "orders")
-        say(*lines_of(report.questions, "question: "), summary)
+        _show_report(report, kind, restarts=restarts)
     return REJECTED if report.errors else DONE
 
 
-def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> ImportReport:
-    from distinv.cli.files.import_run import import_by_layout
+def _show_report(report: ImportReport, kind: str, *, restarts: bool) -> None:
+    from distinv.cli.files.questions import lines_of
 
-    def show(preview: ImportReport) -> None:
-        _show(preview)
-        totals = preview.totals
-        if rows := [(at, f"{totals[at][unit]:f}", unit) for at in totals for unit in totals[at]]:
-            print_table(("location", "total units", "unit"), rows)
-        say(_summary(preview))
+    # The id is for `--undo`, which needs something booked, and does not apply to a stocktake.
+    has_booked = report.seq or report.applied or report.replayed
+    if has_booked and kind != "count":
+        say(f"import id: {report.import_id}")
+    show_details(report)
+    summary = summary_of(report, restarts=restarts, has_orders=kind == "orders")
+    say(*lines_of(report.questions, "question: "), summary)
+
+
+def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> ImportReport:
+    """Import with the arguments that the user has set, leaving the rest to be detected."""
+    from distinv.cli.files.import_run import import_by_layout
 
     given = {
         **{name: getattr(options, name) for name in _SHARED_OPTIONS},
@@ -303,110 +307,27 @@ def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> I
         **arguments,
     }
     given = {name: value for name, value in given.items() if value is not None}
-    return import_by_layout(options, given, show)
+    return import_by_layout(options, given, show_preview)
 
 
 def _mappings_of(options: argparse.Namespace) -> dict[str, Any]:
     """Return the `columns` and `statuses` arguments of an import. Raises InvalidRequest."""
     from distinv.files.text_options import column_list, column_mapping, status_mapping
 
-    given = {"columns": column_mapping(options.map), "statuses": status_mapping(options.status)}
+    mapping = column_mapping(options.map)
+    statuses = status_mapping(options.status) or None
     if options.columns is not None:
         if options.map:
             raise InvalidRequest(
                 "--columns is for files without headings, and cannot be combined with --map"
             )
-        return {"columns": column_list(options.columns), "statuses": given["statuses"] or None}
-    return {what: mapping or None for what, mapping in given.items()}
+        return {"columns": column_list(options.columns), "statuses": statuses}
+    return {"columns": mapping or None, "statuses": statuses}
 
 
 def _separator_of(options: argparse.Namespace) -> str | None:
     """Return the separator, accepting `tab` and `\\t` for the tab character."""
     return {"tab": "\t", "\\t": "\t"}.get(options.separator, options.separator)
-
-
-def _show(report: ImportReport) -> None:
-    for note in report.notes:
-        say(f"note: {note}")
-    if report.dry_run and (
-        read := [
-            f"{heading} as {name}" for heading, name in report.columns.items() if heading != name
-        ]
-    ):
-        say(f"columns: {', '.join(read)}")
-    if report.unused_columns:
-        say(f"unused columns: {_some(report.unused_columns, len(report.unused_columns))}")
-    for what, names, count in (
-        ("items", report.new_items, report.new_item_count),
-        ("locations", report.new_locations, len(report.new_locations)),
-    ):
-        if count and (report.dry_run or not report.errors):
-            say(f"new {what}: {_some(names, count)}")
-    if report.statuses and (report.dry_run or report.errors):
-        statuses = [
-            (each.status or "(empty)", each.lines, each.meaning or "unknown")
-            for each in report.statuses[:_SHOWN]
-        ]
-        print_table(("status", "lines", "meaning"), statuses)
-        if len(report.statuses) > _SHOWN:
-            say(f"… and {len(report.statuses) - _SHOWN} more")
-    if report.dry_run and report.largest_changes:
-        rows = [
-            (each.sku, each.location, each.before, each.after) for each in report.largest_changes
-        ]
-        title = f"{report.level_change_count} levels would change; the largest changes:"
-        print_table(("sku", "location", "before", "after"), rows, title=title)
-    if report.errors:
-        # The answers follow the table, because options that a table has wrapped cannot be pasted.
-        errors = [
-            (error.line, error.code, error.question.text if error.question else error.message)
-            for error in report.errors[:_SHOWN]
-        ]
-        print_table(("line", "code", "message"), errors)
-        if report.refused > len(errors):
-            say(f"… and {report.refused - len(errors)} more")
-
-
-def _some(names: Sequence[str], count: int) -> str:
-    few = ", ".join(names[:5])
-    return few if count <= 5 else f"{few} and {count - 5} more"
-
-
-def _summary(report: ImportReport, *, restarts: bool = False, has_orders: bool = False) -> str:
-    idle = [f"{report.without_effect} without effect"] if report.without_effect else []
-    if report.dry_run:
-        idle += [f"{report.replayed} already applied"] if report.replayed else []
-        return ", ".join([f"{report.lines} lines", *idle, f"{report.refused} would be rejected"])
-    parts = [f"{report.lines} lines", f"{report.applied} applied", *idle]
-    if report.replayed:
-        parts.append(f"{report.replayed} already applied by an earlier run")
-    if report.refused:
-        parts.append(f"{report.refused} rejected")
-    summary = ", ".join(parts)
-    if not report.refused:
-        if report.replayed and not report.applied:
-            option = "--reference-prefix" if has_orders else "--import-id"
-            return f"{summary}. To apply them again, use a different {option}"
-        return summary
-    # Orders are compared with the ledger, so a changed file cannot book them twice.
-    may_change = has_orders or not report.applied + report.replayed
-    if may_change and any(each.answers for each in report.questions):
-        return f"{summary}. Correct the file, or add an answer from above to the command"
-    if report.lines == report.applied + report.replayed + report.refused + report.without_effect:
-        if not report.applied + report.replayed:
-            return f"{summary}. Correct the file, and import it again"
-        return f"{summary}. Import the rejected lines from a separate file"
-    if may_change:
-        return f"{summary}; the import stopped. Correct the file, or use --skip-errors"
-    if restarts:
-        return (
-            f"{summary}; the import stopped. Correct the file and import it again; the import "
-            "will restart from the first line"
-        )
-    # A corrected file would count as a new import, and would repeat the lines already applied.
-    return (
-        f"{summary}; the import stopped. To resume it, import the unchanged file with --skip-errors"
-    )
 
 
 # --- export -----------------------------------------------------------------------------------
@@ -418,11 +339,7 @@ def _export(options: argparse.Namespace) -> int:
             "cannot export to standard output, because an export is written atomically; give a "
             "file name"
         )
-    name = str(options.file).lower()
-    is_json = name.endswith((".jsonl", ".ndjson"))
-    format: Literal["csv", "jsonl", "xlsx"] = options.format or (
-        "jsonl" if is_json else "xlsx" if name.endswith(".xlsx") else "csv"
-    )
+    format = options.format or _format_by_extension(str(options.file))
     report = with_client(
         options,
         lambda client: client.export(
@@ -437,3 +354,12 @@ def _export(options: argparse.Namespace) -> int:
     digest = f", digest {report.digest}" if report.digest else ""
     line = f"{report.path}: {report.rows} rows at seq {report.seq}{digest}"
     return show_lines(options, report, line)
+
+
+def _format_by_extension(file_name: str) -> Literal["csv", "jsonl", "xlsx"]:
+    name = file_name.lower()
+    if name.endswith((".jsonl", ".ndjson")):
+        return "jsonl"
+    if name.endswith(".xlsx"):
+        return "xlsx"
+    return "csv"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Sequence
 from select import select
-from typing import Any
+from typing import Any, NamedTuple
 
 from distinv.cli.output import print_table, say
 from distinv.errors import AnswerNeeded, InvalidRequest
@@ -25,6 +25,15 @@ class Unattended(Exception):
     """Nobody has reacted to the first prompt."""
 
 
+class _Attempt(NamedTuple):
+    """The result of reading the file by the current layout."""
+
+    report: ImportReport | None
+    """The preview, or None if the file could not be read."""
+    questions: Sequence[Question] = ()
+    problem: str = ""
+
+
 def confirm(
     review: LayoutReview, preview: Callable[[], ImportReport], show: Callable[[ImportReport], None]
 ) -> ImportReport | None:
@@ -32,46 +41,58 @@ def confirm(
 
     Raises InvalidRequest if the file is unreadable or the person quits, and Unattended.
     """
-    has_asked = False
+    is_first = True
     while True:
-        report, problem = None, ""
-        try:
-            report = preview()
-            questions = report.questions
-        except AnswerNeeded as error:
-            questions = error.questions
-        except InvalidRequest as error:
-            if review.layout is None and not has_asked:
-                raise
-            questions, problem = (), str(error)
-        may_skip = report is not None and review.options["on_error"] == "skip"
-        is_open = any(each.answers for each in questions) and not may_skip
-        if review.is_settled and not (has_asked or is_open):
+        attempt = _attempt(review, preview, is_first=is_first)
+        if is_first and review.is_settled and not _needs_answer(review, attempt):
             return None
         _show_columns(review)
-        if report is not None:
-            show(report)
-        elif problem:
-            say(f"problem: {problem}")
-        changes = _read(
-            review, _offer(questions), may_confirm=report is not None, is_first=not has_asked
-        )
-        has_asked = True
+        if attempt.report is not None:
+            show(attempt.report)
+        elif attempt.problem:
+            say(f"problem: {attempt.problem}")
+        offered = _offer(attempt.questions)
+        changes = _read(review, offered, may_confirm=attempt.report is not None, is_first=is_first)
         if not changes:
-            return report
+            return attempt.report
         review.change(changes)
+        is_first = False
+
+
+def _attempt(
+    review: LayoutReview, preview: Callable[[], ImportReport], *, is_first: bool
+) -> _Attempt:
+    """Run the preview, and return a failure instead of raising it if the person can correct it."""
+    try:
+        report = preview()
+    except AnswerNeeded as error:
+        return _Attempt(None, error.questions)
+    except InvalidRequest as error:
+        if is_first and review.layout is None:
+            raise  # There are no columns to correct, and no change of the person's to take back.
+        return _Attempt(None, problem=str(error))
+    return _Attempt(report, report.questions)
+
+
+def _needs_answer(review: LayoutReview, attempt: _Attempt) -> bool:
+    """Return whether the import would stop at a question that the person can answer."""
+    if attempt.report is not None and review.options["on_error"] == "skip":
+        return False  # The questions concern single lines, which will be skipped.
+    return any(question.answers for question in attempt.questions)
 
 
 def _show_columns(review: LayoutReview) -> None:
     if review.layout is None:
         return
     rows = [
-        (at, label, " | ".join(review.samples.get(label, ())), role, label in review.guesses)
-        for at, (label, role) in enumerate(review.layout.columns.items(), 1)
+        (number, label, " | ".join(review.samples.get(label, ())), role, label in review.guesses)
+        for number, (label, role) in enumerate(review.layout.columns.items(), 1)
     ]
     print_table(("#", "column", "sample values", "role", "guessed"), rows)
-    located = [f"{review.amount}@LOCATION"] if "location" in review.roles else []
-    say(f"roles: {', '.join([*review.roles, *located])}", _HELP)
+    roles = [*review.roles]
+    if "location" in roles:  # A column can then also hold the amounts at one location.
+        roles.append(f"{review.amount}@LOCATION")
+    say(f"roles: {', '.join(roles)}", _HELP)
 
 
 def _offer(questions: Sequence[Question]) -> dict[str, Answer]:
@@ -80,7 +101,8 @@ def _offer(questions: Sequence[Question]) -> dict[str, Answer]:
     for question in questions[:QUESTIONS_SHOWN]:
         say(f"question: {question.text}")
         for answer in question.answers:
-            offered[code := f"a{len(offered) + 1}"] = answer
+            code = f"a{len(offered) + 1}"
+            offered[code] = answer
             say(f"  {code}: {answer.label}")
     return offered
 
@@ -89,15 +111,14 @@ def _read(
     review: LayoutReview, offered: dict[str, Answer], *, may_confirm: bool, is_first: bool
 ) -> dict[str, Any]:
     """Return the changes that the person enters, which are empty for a confirmation."""
-    columns = review.layout.columns if review.layout else {}
-    labels = {str(at): label for at, label in enumerate(columns, 1)}
-    ways = ["y to confirm"] * may_confirm + ["an answer such as a1"] * bool(offered)
+    labels = _labels_by_number(review)
+    prompt = _prompt(may_confirm=may_confirm, has_answers=bool(offered))
+    say(prompt)
+    if is_first:
+        _wait_for_person()
     while True:
-        say(f"Enter {', '.join([*ways, 'a change'])}, or q to quit:")
-        if is_first:
-            _wait_for_person()
-            is_first = False
-        name, equals, value = map(str.strip, (sys.stdin.readline() or "q").partition("="))
+        line = sys.stdin.readline() or "q"  # The end of the input counts as quitting.
+        name, equals, value = map(str.strip, line.partition("="))
         name = name.lower()
         if name in ("q", "quit", "n", "no"):
             raise InvalidRequest("the layout was not confirmed, so nothing was imported")
@@ -105,13 +126,46 @@ def _read(
             return {}
         if name in offered:
             return dict(offered[name].options)
-        if name in labels and value.partition("@")[0] in review.roles:
-            return {"columns": {labels[name]: value}}
-        if equals and (name in ("encoding", "decimal") or (labels and name == "location")):
-            return {name: value or None}
-        if labels and name == "scans" and value in ("yes", "no"):
-            return {name: value == "yes"}
-        say(f"Choose one of these roles: {', '.join(review.roles)}." if name in labels else _HELP)
+        if name in labels:
+            role, _, _location = value.partition("@")
+            if role in review.roles:
+                return {"columns": {labels[name]: value}}
+            say(f"Choose one of these roles: {', '.join(review.roles)}.")
+        elif equals and (setting := _setting(name, value, has_columns=bool(labels))):
+            return setting
+        else:
+            say(_HELP)
+        say(prompt)
+
+
+def _labels_by_number(review: LayoutReview) -> dict[str, str]:
+    """Return the label of each column by the number that the person types for it."""
+    if not review.layout:
+        return {}
+    return {str(number): label for number, label in enumerate(review.layout.columns, 1)}
+
+
+def _prompt(*, may_confirm: bool, has_answers: bool) -> str:
+    choices = []
+    if may_confirm:
+        choices.append("y to confirm")
+    if has_answers:
+        choices.append("an answer such as a1")
+    choices.append("a change")
+    return f"Enter {', '.join(choices)}, or q to quit:"
+
+
+def _setting(name: str, value: str, *, has_columns: bool) -> dict[str, Any] | None:
+    """Return the change that NAME=VALUE means, or None if invalid. An empty value resets NAME."""
+    if name in ("encoding", "decimal"):
+        return {name: value or None}
+    if not has_columns:
+        return None  # The other settings belong to a layout, and none has been found yet.
+    if name == "location":
+        return {name: value or None}
+    if name == "scans" and value in ("yes", "no"):
+        return {name: value == "yes"}
+    return None
 
 
 def _wait_for_person() -> None:

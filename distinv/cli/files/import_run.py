@@ -40,26 +40,32 @@ def import_by_layout(
 
 def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) -> ImportReport:
     """Choose the layout and import. Without `show`, there is no person to ask."""
-    if not options.remember:
-        return _import(options, given if options.layout else _reviewed(options, given, show))
-    name = quote(os.fsencode(options.remember), safe="")
-    path = config_folder() / "layouts" / f"{name}.{given['kind']}.toml"
-    old = _old_mappings(config_folder(), options.remember)
-    saved = Layout.load(path) if os.path.exists(path) and not options.layout else None
-    if saved:
-        try:
-            report = _import(options, {"layout": saved} | given)
-        except AnswerNeeded as error:
-            if not old or error.questions[0].kind not in ("column", "missing_column"):
-                raise
-            # A mapping of an earlier release also suits files with other headings.
-            known = old | {"statuses": saved.statuses}
-            report = _import(options, Answer("", given).added_to(known))
-    elif old or options.layout:
-        report = _import(options, given if options.layout else Answer("", given).added_to(old))
-    elif options.dry_run or show or {*given} & {*Layout.__annotations__} - {"kind"}:
+    if options.remember:
+        return _run_remembering(options, given, show)
+    if options.layout:
+        return _import(options, given)
+    return _import(options, _reviewed(options, given, show))
+
+
+def _run_remembering(
+    options: argparse.Namespace, given: dict[str, Any], show: Show | None
+) -> ImportReport:
+    """Import by the layout that `--remember` names, and save the layout that was used there."""
+    file_name = quote(os.fsencode(options.remember), safe="")
+    path = config_folder() / "layouts" / f"{file_name}.{given['kind']}.toml"
+    old_mappings = _old_mappings(config_folder(), options.remember)
+    saved = None
+    if options.layout:  # An explicit layout replaces the saved one.
+        report = _import(options, given)
+    elif os.path.exists(path):
+        saved = Layout.load(path)
+        report = _import_by_saved(options, given, saved, old_mappings)
+    elif old_mappings:
+        report = _import(options, _overriding(old_mappings, given))
+    elif options.dry_run or show or _describes_layout(given):
         report = _import(options, _reviewed(options, given, show))
     else:
+        # The name may be mistyped, and nobody would check the guesses before they are booked.
         raise InvalidRequest(
             f"no layout is saved as {options.remember!r} for this kind; add --dry-run to check and "
             "save one"
@@ -67,6 +73,30 @@ def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) 
     if report.layout != saved:
         _save(report, path)
     return report
+
+
+def _import_by_saved(
+    options: argparse.Namespace, given: dict[str, Any], saved: Layout, old_mappings: dict[str, Any]
+) -> ImportReport:
+    """Import by a saved layout, or by the old mappings if the file's columns do not fit it."""
+    try:
+        return _import(options, {"layout": saved} | given)
+    except AnswerNeeded as error:
+        if not old_mappings or error.questions[0].kind not in ("column", "missing_column"):
+            raise
+        # A mapping of an earlier release also suits files with other headings.
+        remembered = old_mappings | {"statuses": saved.statuses}
+        return _import(options, _overriding(remembered, given))
+
+
+def _overriding(remembered: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """Combine two sets of arguments. Mappings are merged, and `given` takes precedence."""
+    return Answer("", given).added_to(remembered)
+
+
+def _describes_layout(given: dict[str, Any]) -> bool:
+    """Return whether the arguments set any part of a layout, other than the obligatory kind."""
+    return any(name in Layout.__annotations__ for name in given if name != "kind")
 
 
 def _is_attended(options: argparse.Namespace) -> bool:
@@ -84,10 +114,13 @@ def _reviewed(
 ) -> dict[str, Any]:
     """Add the layout that a person confirms now, or has confirmed for these headings before."""
     review = LayoutReview(given, config_folder() / "layouts" / "confirmed")
-    if options.guess or options.columns or not (show or review.saved()):
+    if options.guess or options.columns:
         return given
+    if show is None and not review.saved():
+        return given  # Nobody can confirm a layout now, and nobody has done so before.
     locations = with_client(options, lambda client: client.list_locations())
-    open_file = partial(review.open, Path(options.file), [each.name for each in locations])
+    location_names = [location.name for location in locations]
+    open_file = partial(review.open, Path(options.file), location_names)
 
     def preview() -> ImportReport:
         open_file()
@@ -111,13 +144,20 @@ def _reviewed(
 
 
 def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportReport:
+    """Call `import_file` with a progress bar."""
+
+    def mute(record: logging.LogRecord) -> bool:
+        return False
+
     # The library's warning about guesses gives advice for Python programs.
-    (logger := logging.getLogger("distinv.files")).addFilter(mute := lambda record: False)
+    logger = logging.getLogger("distinv.files")
+    logger.addFilter(mute)
     try:
         with progress_bar(counts=True) as show:
             progress = None if show is None else partial(show, f"importing {options.file}")
             return with_client(
-                options, lambda at: at.import_file(options.file, progress=progress, **arguments)
+                options,
+                lambda client: client.import_file(options.file, progress=progress, **arguments),
             )
     finally:
         logger.removeFilter(mute)
@@ -134,8 +174,12 @@ def _save(report: ImportReport, path: Path) -> None:
 
 def _old_mappings(folder: Path, name: str) -> dict[str, dict[str, str]]:
     """Return the `columns` and `statuses` that `--remember` saved up to release 0.3."""
-    kept = {what: _read_kept(folder / f"{what}.json") for what in ("columns", "statuses")}
-    return {what: each[name] for what, each in kept.items() if each.get(name)}
+    mappings = {}
+    for argument in ("columns", "statuses"):
+        mapping = _read_kept(folder / f"{argument}.json").get(name)
+        if mapping:
+            mappings[argument] = mapping
+    return mappings
 
 
 def _read_kept(path: Path) -> dict[str, dict[str, str]]:

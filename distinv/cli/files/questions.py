@@ -30,30 +30,32 @@ def _option(name: str, value: str | bool) -> str:
     if (name, value) == ("separator", "\t"):
         value = "tab"
     # A separate word that starts with a dash would be taken for another option.
-    return f"--{name}{'=' if value.startswith('-') else ' '}{_quoted(value)}"
+    separator = "=" if value.startswith("-") else " "
+    return f"--{name}{separator}{_quoted(value)}"
 
 
 def _quoted(text: str) -> str:
     """Quote a word for the shell, escaping the characters that a terminal would not reproduce."""
     if text.isprintable() and "  " not in text:
         return shlex.quote(text)
-    parts = [
-        char
-        if char.isprintable() and char not in " '\\!"
-        else "".join([f"\\{byte:03o}" for byte in char.encode(errors="replace")])
-        for char in text
-    ]
-    return f"$'{''.join(parts)}'"
+    return f"$'{''.join(map(_escaped, text))}'"
+
+
+def _escaped(char: str) -> str:
+    """Return a character as it is written between `$'` and `'`: itself, or its bytes in octal."""
+    if char.isprintable() and char not in " '\\!":
+        return char
+    return "".join([f"\\{byte:03o}" for byte in char.encode(errors="replace")])
 
 
 def lines_of(questions: Sequence[Question], prefix: str) -> Iterator[str]:
-    """Yield the cause of each question after `prefix`, and then one line for each answer."""
+    """Yield the cause of answer question after `prefix`, and then one line for answer answer."""
     for question in questions[:QUESTIONS_SHOWN]:
         yield prefix + question.text
         answers = question.answers[:ANSWERS_SHOWN]
-        width = min(50, max([len(each.label) for each in answers], default=0))
-        for each in answers:
-            yield f"  to {each.label + ':':<{width + 1}} {each.usage}"
+        width = min(50, max([len(answer.label) for answer in answers], default=0))
+        for answer in answers:
+            yield f"  to {answer.label + ':':<{width + 1}} {answer.usage}"
         if len(question.answers) > len(answers):
             yield f"  … and {len(question.answers) - len(answers)} more answers (see --json)"
     if len(questions) > QUESTIONS_SHOWN:

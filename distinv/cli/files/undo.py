@@ -43,7 +43,7 @@ def _show(report: UndoReport) -> None:
         rows = [(line.sku, line.location, line.quantity) for line in largest]
         print_table(("sku", "location", "change"), rows, title="the largest changes:")
     if report.remaining:
-        rest = [(each.sku, each.location, each.quantity, each.reason) for each in report.remaining]
+        rest = [(line.sku, line.location, line.quantity, line.reason) for line in report.remaining]
         print_table(("sku", "location", "change", "reason"), rest, title="cannot be taken back:")
     kept = f" ({len(report.kept_items)} items)" if report.kept_items else ""
     say(f"note: items and locations that the import created are not deleted{kept}")

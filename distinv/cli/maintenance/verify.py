@@ -5,12 +5,16 @@ from __future__ import annotations
 import argparse
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import showing_progress
+
+if TYPE_CHECKING:
+    from distinv.runtime.maintenance.verification import Verified
 
 _SHOWN = 20
 _JOURNAL_ADVICE = (
@@ -43,25 +47,48 @@ def add_to(commands: Commands) -> None:
 
 
 def _verify(options: argparse.Namespace) -> int:
-    from distinv.runtime.maintenance.stores import DAMAGE_ADVICE
     from distinv.runtime.maintenance.verification import compare_with_log, verify
 
     with showing_progress():
         found = verify(options.data)
-    of_log = ""
-    if options.log is not None and not found.problems:
-        of_log = run_on("asyncio", lambda: compare_with_log(found.path, options.log))
-    status = REJECTED if found.problems or of_log else DONE
+    # A damaged store says nothing reliable about the shared log.
+    compares_log = options.log is not None and not found.problems
+    log_problem = ""
+    if compares_log:
+        log_problem = run_on("asyncio", lambda: compare_with_log(found.path, options.log))
     if found.warning:
         say(f"distinv: warning: {found.warning}", to=sys.stderr)
     if options.json:
-        fields = plain(found) | {"path": str(found.path), "verdict": "damaged" if status else "ok"}
-        if not found.warning:
-            del fields["warning"]
-        if not found.journal_problem:
-            del fields["journal_problem"]
-        print_json(fields | ({"verdict": "log_differs", "problems": [of_log]} if of_log else {}))
-        return status
+        print_json(_as_json(found, log_problem))
+    else:
+        _show(found)
+        if compares_log:
+            say(log_problem or "the shared log holds the store's last record")
+    return REJECTED if found.problems or log_problem else DONE
+
+
+def _as_json(found: Verified, log_problem: str) -> dict[str, Any]:
+    """Return the result with a verdict, and without the optional fields that are empty."""
+    fields: dict[str, Any] = plain(found)
+    fields["path"] = str(found.path)
+    if log_problem:
+        fields["verdict"] = "log_differs"
+        fields["problems"] = [log_problem]
+    elif found.problems:
+        fields["verdict"] = "damaged"
+    else:
+        fields["verdict"] = "ok"
+    if not found.warning:
+        del fields["warning"]
+    if not found.journal_problem:
+        del fields["journal_problem"]
+    return fields
+
+
+def _show(found: Verified) -> None:
+    """Print the first problems, and a conclusion with advice."""
+    from distinv.runtime.maintenance.stores import DAMAGE_ADVICE
+
     for problem in found.problems[:_SHOWN]:
         say(problem)
     if len(found.problems) > _SHOWN:
@@ -73,6 +100,3 @@ def _verify(options: argparse.Namespace) -> int:
         say(f"{what}, {len(found.problems)} differences: this store is damaged. {DAMAGE_ADVICE}")
     else:
         say(f"{what}, no differences")
-        if options.log is not None:
-            say(of_log or "the shared log holds the store's last record")
-    return status
