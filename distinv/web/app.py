@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from time import perf_counter
@@ -100,14 +100,12 @@ def make_app(
     Raises:
         ConfigError: `path_prefix` or one of `origins` is invalid.
     """
-    listed = checked_origins(origins)
+    allowed_origins = checked_origins(origins)
     access = Access(client, open_client, needs_credential=needs_credential)
-    named = None if hosts is None else tuple([host.lower() for host in hosts])
-    anonymous = AnonymousPolicy(named, direct, needs_credential)
-    requests, streams = (
-        ConcurrencyLimit(REQUESTS_MAX, "requests"),
-        ConcurrencyLimit(STREAMS_MAX, "open streams"),
-    )
+    allowed_hosts = None if hosts is None else tuple([host.lower() for host in hosts])
+    anonymous = AnonymousPolicy(allowed_hosts, direct, needs_credential)
+    requests = ConcurrencyLimit(REQUESTS_MAX, "requests")
+    streams = ConcurrencyLimit(STREAMS_MAX, "open streams")
     imports = ConcurrencyLimit(IMPORTS_MAX, "imports")
     keys = KeysInUse(client)
     metrics = WebMetrics(access, {"requests": requests, "streams": streams})
@@ -117,26 +115,28 @@ def make_app(
         async with access.running():
             yield
 
-    by_path: dict[str, dict[str, Operation]] = {}
-    for each in OPERATIONS:
-        by_path.setdefault(each.path, {})[each.method] = each
-    routes = [
-        Route(
-            _pattern(path),
-            _PathHandler(
-                operations, access, anonymous, listed, keys, requests, streams, imports, metrics
-            ),
-            methods=[*operations],
+    def handler_for(operations: Mapping[str, Operation]) -> _PathHandler:
+        return _PathHandler(
+            operations,
+            access,
+            anonymous,
+            allowed_origins,
+            keys,
+            requests,
+            streams,
+            imports,
+            metrics,
         )
-        for path, operations in by_path.items()
-    ]
-    # Routes are matched in order, so put commands without path parameters first.
-    routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
+
+    routes = _operation_routes(handler_for)
     routes.append(open_route("/openapi.json", _openapi))
     middleware = []
-    if listed:
-        with_cookies = [each.path for each in OPERATIONS if each.media == EVENT_STREAM]
-        middleware.append(Middleware(SharedWithOrigins, listed, [*routes], with_cookies))
+    if allowed_origins:
+        # Other origins get only the routes so far. Only streams accept the page's cookie.
+        with_cookies = [
+            operation.path for operation in OPERATIONS if operation.media == EVENT_STREAM
+        ]
+        middleware.append(Middleware(SharedWithOrigins, allowed_origins, [*routes], with_cookies))
     routes += [
         open_route("/healthz", _healthz),
         open_route("/readyz", partial(_readyz, client)),
@@ -156,10 +156,30 @@ def make_app(
     return app
 
 
+def _operation_routes(
+    handler_for: Callable[[Mapping[str, Operation]], _PathHandler],
+) -> list[Route]:
+    """Return one route for each path of the API, with a handler for its operations by method."""
+    by_path: dict[str, dict[str, Operation]] = {}
+    for operation in OPERATIONS:
+        by_path.setdefault(operation.path, {})[operation.method] = operation
+    routes = [
+        Route(_pattern(path), handler_for(operations), methods=[*operations])
+        for path, operations in by_path.items()
+    ]
+    # Routes are matched in order, so put commands without path parameters first.
+    routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
+    return routes
+
+
 def _pattern(path: str) -> str:
     """Return the Starlette pattern for a path, allowing slashes in a trailing SKU or name."""
-    last = path.rpartition("{")[2].removesuffix("}")
-    return path.removesuffix("}") + ":path}" if path.endswith("}") and last not in NUMBERS else path
+    if not path.endswith("}"):
+        return path
+    last_parameter = path.rpartition("{")[2].removesuffix("}")
+    if last_parameter in NUMBERS:
+        return path
+    return path.removesuffix("}") + ":path}"
 
 
 @frozen
@@ -177,7 +197,10 @@ class _PathHandler:
     metrics: WebMetrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        start_s, request, headers = perf_counter(), Request(scope, receive), headers_of(scope)
+        """Authorize, parse and run a request, and send its result or a problem response."""
+        start_s = perf_counter()
+        request = Request(scope, receive)
+        headers = headers_of(scope)
         operation = self.operations["GET" if request.method == "HEAD" else request.method]
 
         async def respond(response: Response) -> None:
@@ -189,8 +212,8 @@ class _PathHandler:
             sent = None if operation.method == "GET" else key_as_sent(headers)
         except RequestError as rejection:
             return await respond(error_response(rejection))
-        key = sent and unquoted(sent)
-        fields: dict[str, Any] = {}
+        key = None if sent is None else unquoted(sent)
+        details: dict[str, Any] = {}
         with self.keys.request(key):
             try:
                 with self._limit_for(operation):
@@ -199,12 +222,14 @@ class _PathHandler:
                         try:
                             response = await self._run(operation, request, call, parts, sent)
                         except UnknownItem as error:
-                            fields["skus"] = await unknown_skus(client, error, parts)
+                            details["skus"] = await unknown_skus(client, error, parts)
                             raise
                         self.keys.may_be_applied(key)
                         await respond(response)
             except (RequestError, DistinvError) as error:
-                await respond(_failure(operation, request, self.keys.checked(key, error), fields))
+                # Another request with this key may have been applied, although this one was not.
+                reported = self.keys.checked(key, error)
+                await respond(_failure(operation, request, reported, details))
             except ClientDisconnect:
                 pass
 
@@ -238,11 +263,12 @@ class _PathHandler:
         parts: Mapping[str, Any],
         sent_key: str | None,
     ) -> Response:
+        """Run a parsed request under its idempotency key and its conditions."""
         if sent_key is not None:
             call.idempotency_key = await key_to_use(
                 call.client, sent_key, is_import=operation.takes_file
             )
-            if call.idempotency_key != unquoted(sent_key):
+            if call.idempotency_key != unquoted(sent_key):  # The key is stored with its quotes.
                 self.keys.may_be_applied(unquoted(sent_key))
         if operation.media != _JSON:
             # Streams and files have no ETag, so the conditions can be checked first. Run the
@@ -260,6 +286,7 @@ class _PathHandler:
 
 
 def _as_response(operation: Operation, request: Request, value: Any) -> Response:
+    """Return an operation's result as JSON, with its ETag and the path of a new resource."""
     if operation.status == 204:
         return Response(status_code=204)
     headers = {"Cache-Control": "no-store"}
@@ -276,8 +303,9 @@ def _failure(
     operation: Operation,
     request: Request,
     error: RequestError | DistinvError,
-    fields: dict[str, Any],
+    details: dict[str, Any],
 ) -> Response:
+    """Return the problem response for an error. `details` are further fields of its body."""
     if operation.takes_file:
         # An earlier request may have started this import, so never report it as not applied.
         if isinstance(error, Unavailable | OutcomeUnknown):
@@ -287,7 +315,7 @@ def _failure(
     if isinstance(error, RequestError):
         return error_response(error)
     compared = "if-match" in request.headers or "if-none-match" in request.headers
-    return problem(error, root=request.scope.get("root_path", ""), compared=compared, **fields)
+    return problem(error, root=request.scope.get("root_path", ""), compared=compared, **details)
 
 
 # --- request parsing ------------------------------------------------------------------------------
@@ -296,17 +324,12 @@ def _failure(
 async def _read(
     operation: Operation, request: Request, headers: Headers, client: InventoryClient
 ) -> tuple[Call, dict[str, Any]]:
-    parts_of_path = {name: request.path_params[name] for name in operation.parts}
-    number = next((text for name, text in parts_of_path.items() if name in NUMBERS), "0")
-    if not number.isdecimal() or len(number) > _DIGITS_MAX:
-        raise RequestError(404, "not_found", f"Not found: {number!r:.40} is not a valid number.")
-    names = [text for name, text in parts_of_path.items() if name not in NUMBERS]
-    if operation.method == "GET":
-        conditions = for_query(headers)
-    else:
-        conditions = for_command(headers, supported=operation.compares)
-    name = names[0] if names else ""
-    call = Call(client, name, int(number), conditions, headers.get("last-event-id"))
+    """Parse a request into the call and the keyword arguments of `operation.run`.
+
+    An unexpected query string or body is parsed as `Empty`, so that its fields are rejected instead
+    of being ignored. Raises RequestError.
+    """
+    call = _read_call(operation, request, headers, client)
     parts: dict[str, Any] = {}
     if operation.query is not None:
         parts["query"] = _read_query(request, operation.query)
@@ -323,11 +346,32 @@ async def _read(
     return call, parts
 
 
+def _read_call(
+    operation: Operation, request: Request, headers: Headers, client: InventoryClient
+) -> Call:
+    """Parse the path, which has at most one name and one number, and the conditional headers."""
+    name = ""
+    number = "0"
+    for parameter in operation.parts:
+        if parameter in NUMBERS:
+            number = request.path_params[parameter]
+        else:
+            name = request.path_params[parameter]
+    if not number.isdecimal() or len(number) > _DIGITS_MAX:
+        raise RequestError(404, "not_found", f"Not found: {number!r:.40} is not a valid number.")
+    if operation.method == "GET":
+        conditions = for_query(headers)
+    else:
+        conditions = for_command(headers, supported=operation.compares)
+    return Call(client, name, int(number), conditions, headers.get("last-event-id"))
+
+
 def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
+    """Parse the query string as `kind`. Only a parameter that is a list may be repeated."""
     given: dict[str, Any] = {}
-    several = {each.name for each in msgspec.structs.fields(kind) if each.type == list[str]}
+    repeatable = {field.name for field in msgspec.structs.fields(kind) if field.type == list[str]}
     for name, value in request.query_params.multi_items():
-        if name in several:
+        if name in repeatable:
             given.setdefault(name, []).append(value)
         elif name in given:
             raise RequestError(400, "invalid_request", f"Duplicate query parameter `{name}`.")
@@ -346,6 +390,7 @@ def _media_type(headers: Headers) -> str:
 async def _read_body(
     request: Request, headers: Headers, kind: type[msgspec.Struct]
 ) -> msgspec.Struct:
+    """Parse a JSON body as `kind`. An empty body counts as an empty object."""
     content = await read_body(request.receive, headers)
     if content and _media_type(headers) != _JSON:
         raise RequestError(415, "unsupported", f"Send JSON, with `Content-Type: {_JSON}`.")

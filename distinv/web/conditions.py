@@ -43,7 +43,8 @@ def etag_of(value: object) -> str | None:
     content: tuple[object, ...]
     if isinstance(value, Level):
         content = value.on_hand, value.reserved, value.committed
-        content += (value.waiting,) if value.waiting else ()
+        if value.waiting:
+            content += (value.waiting,)
     elif isinstance(value, Item):
         attributes = sorted(value.attributes.items())
         content = value.name, value.unit, value.scale, value.discontinued, attributes
@@ -83,20 +84,25 @@ class Conditions:
             return True
         if tag is None or tag.startswith("W/"):
             return False
+        if tag in self.if_match:
+            return True
         version = _version_in(tag)  # A caller may also send the bare version.
-        return tag in self.if_match or (
-            version is not None and _etag_of_version(version) in self.if_match
-        )
+        return version is not None and _etag_of_version(version) in self.if_match
 
     def passes_if_none_match(self, tag: str | None) -> bool:
         """Return whether an existing resource with ETag `tag` satisfies If-None-Match.
 
         ETags are compared weakly.
         """
-        listed = [each.removeprefix("W/") for each in self.if_none_match or ()]
-        return self.if_none_match != ANY and (tag is None or tag.removeprefix("W/") not in listed)
+        if self.if_none_match == ANY:
+            return False
+        if self.if_none_match is None or tag is None:
+            return True
+        listed = [other.removeprefix("W/") for other in self.if_none_match]
+        return tag.removeprefix("W/") not in listed
 
     def hold_for(self, current: Resource | None) -> bool:
+        """Return whether both conditions hold for a resource, which is None if it is missing."""
         if current is None:
             return self.if_match is None
         tag = etag_of(current)
@@ -105,8 +111,9 @@ class Conditions:
     def versions(self) -> list[int | None]:
         """Return the `if_version` values that would satisfy these conditions."""
         if self.if_match is None or self.if_match == ANY:
+            # Version 0 demands that the resource does not exist, and None demands nothing.
             return [0 if self.if_none_match == ANY else None]
-        return [each for each in map(_version_in, self.if_match) if each is not None]
+        return [version for version in map(_version_in, self.if_match) if version is not None]
 
     def need_only_a_version(self) -> bool:
         """Return whether a plain version check (`if_version`) is enough to enforce the
@@ -114,8 +121,11 @@ class Conditions:
         """
         if self.if_match is None:
             return self.if_none_match in (None, ANY)
-        bare = [_etag_of_version(each) for each in self.versions() if each]
-        return self.if_none_match is None and len(bare) == 1 and bare == [*self.if_match]
+        if self.if_none_match is not None or len(self.if_match) != 1:
+            return False
+        # A full ETag also has a checksum, which the servers cannot compare.
+        bare_tags = [_etag_of_version(version) for version in self.versions() if version]
+        return bare_tags == [*self.if_match]
 
 
 _NONE = Conditions()
@@ -147,6 +157,7 @@ def for_command(headers: Mapping[str, str], *, supported: bool) -> Conditions:
 
 
 def _tags(headers: Mapping[str, str], name: str) -> Tags | None:
+    """Parse a header that lists ETags, or return None if it is absent. Raises RequestError."""
     text = headers.get(name.lower())
     if text is None:
         return None
@@ -154,12 +165,12 @@ def _tags(headers: Mapping[str, str], name: str) -> Tags | None:
     if text == "*":
         return ANY
     tags: list[str] = []
-    at = 0
-    while len(tags) < TAGS_MAX and (found := _LISTED_TAG.match(text, at)):
+    offset = 0
+    while len(tags) < TAGS_MAX and (found := _LISTED_TAG.match(text, offset)):
         own = _COMPRESSED_TAG.fullmatch(found[1])
         tags.append(f'"{own[1]}"' if own else found[1])
-        at = found.end()
-    if at < len(text):
+        offset = found.end()
+    if offset < len(text):
         expected = f"* or a list of at most {TAGS_MAX} quoted ETags"
         raise RequestError(400, "invalid_request", f"{name} must be {expected}.")
     return tuple(tags)
@@ -186,7 +197,9 @@ def answer_query(conditions: Conditions, response: Response) -> Response:
         raise _mismatch(tag)
     if conditions.passes_if_none_match(tag):
         return response
-    kept = {name: text for name, text in response.headers.items() if name[:8] != "content-"}
+    kept = {
+        name: text for name, text in response.headers.items() if not name.startswith("content-")
+    }
     return Response(status_code=304, headers=kept)
 
 

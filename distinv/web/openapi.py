@@ -69,8 +69,10 @@ def document() -> dict[str, Any]:
     schemas = Schemas()
     schemas.named("Problem", _problem_schema(schemas))
     paths: dict[str, dict[str, Any]] = {}
-    for each in OPERATIONS:
-        paths.setdefault(each.path, {})[each.method.lower()] = _operation(each, schemas)
+    for operation in OPERATIONS:
+        paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(
+            operation, schemas
+        )
     return {
         "openapi": "3.1.0",
         "info": {
@@ -88,55 +90,82 @@ def document() -> dict[str, Any]:
     }
 
 
-def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
-    parameters = [_part(each, name, schemas) for name in each.parts]
-    if each.query is not None:
-        parameters += _query(each.query, schemas)
-    # Admin requests are idempotent, so they need no key.
-    if each.method != "GET" and not each.path.startswith(("/cluster/", "/revocations/")):
-        parameters.append(_KEY)
-    has_etag = each.gives in (Item, Level, Reservation)
-    if each.compares or (has_etag and each.method == "GET"):
-        parameters += _CONDITIONS
-    if each.media == EVENT_STREAM:
-        parameters.append(_LAST_EVENT)
-    sent = {
-        "ETag": has_etag,
-        "Location": each.status == 201,
-        "Content-Disposition": each.media in EXPORT_MEDIA.values(),
-        WARNING_HEADER: each.name in ("put_location", "execute"),
-    }
-    done = {"description": "Success", "headers": _headers(*filter(sent.get, sent))}
-    if each.status != 204:
-        done["content"] = _content(each, schemas)
-    summary, _, more = description_of(each.run.__doc__).partition("\n\n")
+def _operation(operation: Operation, schemas: Schemas) -> dict[str, Any]:
+    """Describe an operation. The first paragraph of its docstring is its summary."""
+    summary, _, description = description_of(operation.run.__doc__).partition("\n\n")
     found: dict[str, Any] = {
-        "operationId": each.name,
+        "operationId": operation.name,
         "summary": summary,
-        "parameters": parameters,
-        "responses": {
-            str(each.status): done,
-            "default": {
-                "description": "The request was rejected, the cluster is unavailable, or the "
-                "outcome is unknown",
-                "headers": _headers("Retry-After", "WWW-Authenticate"),
-                "content": {"application/problem+json": {"schema": reference("Problem")}},
-            },
-        },
+        "parameters": _parameters(operation, schemas),
+        "responses": _responses(operation, schemas),
     }
-    if more:
-        found["description"] = more
-    if has_etag and each.method == "GET":
-        found["responses"]["304"] = {"description": "Not modified", "headers": _headers("ETag")}
-    if each.takes_file:
+    if description:
+        found["description"] = description
+    if operation.body is not None:
+        found["requestBody"] = {
+            "required": any(field.required for field in msgspec.structs.fields(operation.body)),
+            "content": {"application/json": {"schema": schemas.of(operation.body)}},
+        }
+    elif operation.takes_file:
         content = {"application/octet-stream": {"schema": _BINARY}}
         found["requestBody"] = {"required": True, "content": content}
-    if each.body is not None:
-        found["requestBody"] = {
-            "required": any(field.required for field in msgspec.structs.fields(each.body)),
-            "content": {"application/json": {"schema": schemas.of(each.body)}},
-        }
     return found
+
+
+def _has_etag(operation: Operation) -> bool:
+    return operation.gives in (Item, Level, Reservation)
+
+
+def _is_conditional_read(operation: Operation) -> bool:
+    return operation.method == "GET" and _has_etag(operation)
+
+
+def _parameters(operation: Operation, schemas: Schemas) -> list[dict[str, Any]]:
+    """Describe the parameters in an operation's path, query string and headers."""
+    parameters = [_part(operation, name, schemas) for name in operation.parts]
+    if operation.query is not None:
+        parameters += _query(operation.query, schemas)
+    # Admin requests are idempotent, so they need no key.
+    is_admin = operation.path.startswith(("/cluster/", "/revocations/"))
+    if operation.method != "GET" and not is_admin:
+        parameters.append(_KEY)
+    if operation.compares or _is_conditional_read(operation):
+        parameters += _CONDITIONS
+    if operation.media == EVENT_STREAM:
+        parameters.append(_LAST_EVENT)
+    return parameters
+
+
+def _responses(operation: Operation, schemas: Schemas) -> dict[str, Any]:
+    """Describe an operation's responses by status. All errors share the default response."""
+    success = {"description": "Success", "headers": _success_headers(operation)}
+    if operation.status != 204:
+        success["content"] = _content(operation, schemas)
+    responses = {
+        str(operation.status): success,
+        "default": {
+            "description": "The request was rejected, the cluster is unavailable, or the "
+            "outcome is unknown",
+            "headers": _headers("Retry-After", "WWW-Authenticate"),
+            "content": {"application/problem+json": {"schema": reference("Problem")}},
+        },
+    }
+    if _is_conditional_read(operation):
+        responses["304"] = {"description": "Not modified", "headers": _headers("ETag")}
+    return responses
+
+
+def _success_headers(operation: Operation) -> dict[str, Any]:
+    names = []
+    if _has_etag(operation):
+        names.append("ETag")
+    if operation.status == 201:
+        names.append("Location")
+    if operation.media in EXPORT_MEDIA.values():
+        names.append("Content-Disposition")
+    if operation.name in ("put_location", "execute"):  # Only these can reopen a location.
+        names.append(WARNING_HEADER)
+    return _headers(*names)
 
 
 def _headers(*names: str) -> dict[str, Any]:
@@ -144,16 +173,16 @@ def _headers(*names: str) -> dict[str, Any]:
     return {name: {"description": RESPONSE_HEADERS[name], "schema": schema} for name in names}
 
 
-def _content(each: Operation, schemas: Schemas) -> dict[str, Any]:
-    """Return the schema of a successful response for each of its media types."""
-    if each.media in EXPORT_MEDIA.values():
+def _content(operation: Operation, schemas: Schemas) -> dict[str, Any]:
+    """Return the schema of a successful response for operation of its media types."""
+    if operation.media in EXPORT_MEDIA.values():
         return {
             media: {"schema": schemas.of(str) if media.startswith("text/") else _BINARY}
             for media in EXPORT_MEDIA.values()
         }
-    if each.media == EVENT_STREAM:
-        return {each.media: {"schema": {"type": "array", "items": _event(schemas)}}}
-    return {each.media: {"schema": schemas.of(each.gives)}}
+    if operation.media == EVENT_STREAM:
+        return {operation.media: {"schema": {"type": "array", "items": _event(schemas)}}}
+    return {operation.media: {"schema": schemas.of(operation.gives)}}
 
 
 def _event(schemas: Schemas) -> dict[str, Any]:
@@ -168,16 +197,21 @@ def _event(schemas: Schemas) -> dict[str, Any]:
     return schemas.named("WatchEvent", {"description": description, "oneOf": events})
 
 
-def _part(each: Operation, name: str, schemas: Schemas) -> dict[str, Any]:
+def _part(operation: Operation, name: str, schemas: Schemas) -> dict[str, Any]:
     """Describe a path parameter. Its choices are those of the client method's argument."""
-    schema = schemas.of(int) | {"minimum": 1} if name in NUMBERS else schemas.of(str)
-    method = getattr(InventoryClient, each.name, None)
-    if method and get_origin(hint := get_type_hints(method).get(name)) is Literal:
+    method = getattr(InventoryClient, operation.name, None)
+    hint = get_type_hints(method).get(name) if method else None
+    if get_origin(hint) is Literal:
         schema = schemas.of(hint)
+    elif name in NUMBERS:
+        schema = schemas.of(int) | {"minimum": 1}
+    else:
+        schema = schemas.of(str)
     return {"name": name, "in": "path", "required": True, "schema": schema}
 
 
 def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]:
+    """Describe member field of `kind` as a parameter of the query string."""
     found = schemas.inline(kind, is_query=True)
     parameters = []
     for name, schema in found["properties"].items():
@@ -185,21 +219,21 @@ def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]
         if "description" in schema:
             parameter["description"] = schema.pop("description")
         # Generators give an enum a better name if it is not part of a union with null.
-        enum = next((each for each in schema.get("anyOf", ()) if "enum" in each), None)
+        enum = next((member for member in schema.get("anyOf", ()) if "enum" in member), None)
         parameters.append(parameter | {"schema": enum or schema})
     return parameters
 
 
 def _problem_schema(schemas: Schemas) -> dict[str, Any]:
-    """Return one schema for all errors, in which the details of each error are optional.
+    """Return one schema for all errors, in which the details of error error are optional.
 
-    A union with a member for each code would be more exact, but few generators support one well.
+    A union with a member for error code would be more exact, but few generators support one well.
     """
 
     def described(kind: Any, description: str) -> dict[str, Any]:
         return schemas.of(kind) | {"description": description}
 
-    codes = sorted({each.code for each in _ERRORS} | {*get_args(RequestCode)})
+    codes = sorted({error.code for error in _ERRORS} | {*get_args(RequestCode)})
     always = {
         "type": schemas.of(str),
         "title": schemas.of(str),
@@ -213,10 +247,11 @@ def _problem_schema(schemas: Schemas) -> dict[str, Any]:
         "skus": described(list[str], "With `unknown_item`, the SKUs that do not exist."),
         "outcome": described(str, "With `outcome_unknown`, the path that reports the outcome."),
     }
-    for name in dict.fromkeys([name for each in _ERRORS for name in details_of(each)]):
-        having = [each for each in _ERRORS if name in details_of(each)]
+    for name in dict.fromkeys([name for error in _ERRORS for name in details_of(error)]):
+        having = [error for error in _ERRORS if name in details_of(error)]
         kind = get_type_hints(having[0].__init__, localns=vars(model))[name]
-        details[name] = described(kind, f"With {', '.join([f'`{e.code}`' for e in having])}.")
+        listed_codes = ", ".join([f"`{error.code}`" for error in having])
+        details[name] = described(kind, f"With {listed_codes}.")
     return {
         "type": "object",
         "description": "RFC 9457 problem details. `code` is stable; later releases may add codes.",

@@ -35,7 +35,7 @@ _SIMPLE: dict[Any, dict[str, Any]] = {
 _ENUMS: dict[tuple[type, str], tuple[str, Sequence[str]]] = {
     (Change, "kind"): ("ChangeKind", KINDS),
     (WatchQuery, "kind"): ("ChangeKind", KINDS),
-    (LedgerEntry, "kind"): ("LedgerKind", [KIND_NAMES[each] for each in DEFAULT_REASONS]),
+    (LedgerEntry, "kind"): ("LedgerKind", [KIND_NAMES[kind] for kind in DEFAULT_REASONS]),
     (Identity, "may"): ("Right", [*RIGHTS]),
 }
 """The schema name and the values of each `str` field whose values are declared elsewhere."""
@@ -62,39 +62,54 @@ class Schemas:
         """Return the schema of a type."""
         if kind in _SIMPLE:
             return dict(_SIMPLE[kind])
-        origin, parts = get_origin(kind), get_args(kind)
+        origin = get_origin(kind)
+        arguments = get_args(kind)
         if origin is Literal:
-            return {"type": "string", "enum": list(parts)}
+            return {"type": "string", "enum": list(arguments)}
         if origin in (Union, UnionType):
-            return {"anyOf": [self.of(part) for part in parts]}
+            return {"anyOf": [self.of(member) for member in arguments]}
         if origin is Page:
-            return self._page(parts[0])
+            return self._page(arguments[0])
         if origin is Annotated:
-            (meta,) = kind.__metadata__
-            limits = {"minimum": meta.ge, "maximum": meta.le}
-            return self.of(parts[0]) | {
-                name: limit for name, limit in limits.items() if limit is not None
-            }
-        if origin is tuple and parts[-1] is not Ellipsis:
-            one_each = [self.of(part) for part in parts]
-            return {
-                "type": "array",
-                "prefixItems": one_each,
-                "minItems": len(parts),
-                "maxItems": len(parts),
-            }
+            return self._bounded(*arguments)
+        if origin is tuple and arguments[-1] is not Ellipsis:
+            return self._fixed_tuple(arguments)
         if origin in (list, tuple, Sequence, frozenset):
-            return {"type": "array", "items": self.of(parts[0])}
+            return {"type": "array", "items": self.of(arguments[0])}
         if origin in (dict, Mapping):
-            return {"type": "object", "additionalProperties": self.of(parts[1])}
-        if self._classes.setdefault(kind.__name__, kind) is not kind:
-            raise TypeError(f"two schemas are named {kind.__name__}; give one a different title")
-        if kind.__name__ not in self.components:
+            return {"type": "object", "additionalProperties": self.of(arguments[1])}
+        return self._component(kind)
+
+    def _bounded(self, kind: Any, bounds: msgspec.Meta) -> dict[str, Any]:
+        """Return the schema of a number that is annotated with its range."""
+        schema = self.of(kind)
+        if bounds.ge is not None:
+            schema["minimum"] = bounds.ge
+        if bounds.le is not None:
+            schema["maximum"] = bounds.le
+        return schema
+
+    def _fixed_tuple(self, members: Sequence[Any]) -> dict[str, Any]:
+        return {
+            "type": "array",
+            "prefixItems": [self.of(member) for member in members],
+            "minItems": len(members),
+            "maxItems": len(members),
+        }
+
+    def _component(self, kind: type) -> dict[str, Any]:
+        """Return a reference to the schema of a class, which is added on its first use."""
+        name = kind.__name__
+        if self._classes.setdefault(name, kind) is not kind:
+            raise TypeError(f"two schemas are named {name}; give one a different title")
+        if name not in self.components:
             # Reserve the name first, because the class may refer to itself.
-            self.components[kind.__name__] = {}
-            made = self.inline(kind) if issubclass(kind, msgspec.Struct) else self._response(kind)
-            self.components[kind.__name__] = made
-        return reference(kind.__name__)
+            self.components[name] = {}
+            if issubclass(kind, msgspec.Struct):  # Requests are structs, and responses use attrs.
+                self.components[name] = self.inline(kind)
+            else:
+                self.components[name] = self._response(kind)
+        return reference(name)
 
     def named(self, name: str, schema: dict[str, Any]) -> dict[str, Any]:
         """Add a schema to the components, and return a reference to it."""
@@ -105,12 +120,18 @@ class Schemas:
         return self.named(name, {"type": "string", "enum": list(values)})
 
     def _field(self, owner: type, name: str, kind: Any) -> dict[str, Any]:
+        """Return the schema of a class's field, with its allowed values and its docstring."""
         schema = self.of(kind)
         if (owner, name) in _ENUMS:
-            one = self.enum(*_ENUMS[owner, name])
-            schema = schema | {"items": one} if "items" in schema else one
+            enum = self.enum(*_ENUMS[owner, name])
+            if "items" in schema:
+                schema["items"] = enum
+            else:
+                schema = enum
         description = field_description(owner, name)
-        return schema | {"description": description} if description else schema
+        if description:
+            schema["description"] = description
+        return schema
 
     def _page(self, kind: Any) -> dict[str, Any]:
         """Return the schema of a page of results. `next` is null on the last page."""
@@ -132,17 +153,11 @@ class Schemas:
         tags = [] if config.tag_field is None else [config.tag_field]
         properties: dict[str, Any] = {tag: {"type": "string", "enum": [config.tag]} for tag in tags}
         for field in fields:
-            schema = properties[field.name] = self._field(kind, field.name, field.type)
+            schema = self._field(kind, field.name, field.type)
             if field.name in _UNITS:
                 schema.setdefault("description", _UNITS[field.name])
-            default = True if field.default is IMPLICIT_TRUE else field.default
-            if not isinstance(default, str | int | float):
-                continue
-            if is_query:
-                schema["default"] = default
-            else:  # openapi-typescript would make a property with a `default` required.
-                text = f"{schema.get('description', '')} Default: `{json.dumps(default)}`."
-                schema["description"] = text.lstrip()
+            _add_default(schema, field.default, is_query=is_query)
+            properties[field.name] = schema
         return {
             "type": "object",
             "properties": properties,
@@ -157,10 +172,14 @@ class Schemas:
             name: self._field(kind, name, hints[name]) for name in attrs.fields_dict(kind)
         }
         for name in wide_ids(kind):
-            is_one = hints[name] is int
             number = {"type": "integer", "minimum": 0}  # An id may exceed the range of `int64`.
-            properties[name] = number if is_one else properties[name] | {"items": number}
-            properties[f"{name}_str"] = self.of(str if is_one else list[str]) | {
+            if hints[name] is int:
+                properties[name] = number
+                as_text = self.of(str)
+            else:  # The field is a list of ids.
+                properties[name] = properties[name] | {"items": number}
+                as_text = self.of(list[str])
+            properties[f"{name}_str"] = as_text | {
                 "description": f"`{name}` in decimal. As a number, it loses digits in JavaScript."
             }
         return {
@@ -169,3 +188,16 @@ class Schemas:
             "properties": properties,
             "required": list(properties),
         }
+
+
+def _add_default(schema: dict[str, Any], default: object, *, is_query: bool) -> None:
+    """Document a field's default in its schema, if the default is a plain value."""
+    if default is IMPLICIT_TRUE:
+        default = True
+    if not isinstance(default, str | int | float):
+        return
+    if is_query:
+        schema["default"] = default
+    else:  # openapi-typescript would make a property with a `default` required.
+        text = f"{schema.get('description', '')} Default: `{json.dumps(default)}`."
+        schema["description"] = text.lstrip()

@@ -26,25 +26,36 @@ async def unknown_skus(
     `parts` holds the request's `query` and `body`. If the catalog cannot be read, for example with
     a credential that lacks the right, the result has only the SKU that the error names.
     """
-    named = [str(sku) for sku in reason_of(error)[1]]
-    structs = [each for each in parts.values() if isinstance(each, msgspec.Struct)]
+    _, error_arguments = reason_of(error)
+    named = [str(sku) for sku in error_arguments]
+    structs = [part for part in parts.values() if isinstance(part, msgspec.Struct)]
     wanted = list(dict.fromkeys([*_skus_in(structs), *named]))
     missing = set(named)
     if wanted != named:
         with suppress(DistinvError), anyio.move_on_after(_TIMEOUT_S):
-            missing.update((await backend_of(client).query(query_builders.unknown(wanted))).skus)
+            unknown = await backend_of(client).query(query_builders.unknown(wanted))
+            missing.update(unknown.skus)
     return [sku for sku in wanted if sku in missing]
 
 
 def _skus_in(structs: list[msgspec.Struct]) -> Iterator[str]:
     """Yield the SKUs that must exist, which excludes those that the request itself creates."""
     created = set()
-    for each in structs:
-        fields = msgspec.structs.asdict(each)
-        if each.__struct_config__.tag == "put_item":
+    for struct in structs:
+        fields = msgspec.structs.asdict(struct)
+        if struct.__struct_config__.tag == "put_item":
             created.add(fields["sku"])
-        sku, lines = fields.get("sku") or [], fields.get("lines") or ()
-        skus = [sku] if isinstance(sku, str) else [*sku]
-        skus += lines if isinstance(lines, dict) else [line.sku for line in lines]
-        yield from (sku for sku in skus if sku not in created)
+        for sku in _skus_named(fields):
+            if sku not in created:
+                yield sku
         yield from _skus_in(fields.get("ops", []))
+
+
+def _skus_named(fields: Mapping[str, Any]) -> list[str]:
+    """Return the SKUs in the fields `sku` and `lines`, each of which has two forms."""
+    sku = fields.get("sku") or []
+    lines = fields.get("lines") or []
+    skus = [sku] if isinstance(sku, str) else [*sku]
+    if isinstance(lines, dict):
+        return [*skus, *lines]
+    return [*skus, *[line.sku for line in lines]]

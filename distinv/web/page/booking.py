@@ -28,7 +28,8 @@ class Booking:
     @property
     def lines(self) -> list[Line]:
         """The total change of each level."""
-        return [Line(sku, delta, at) for (sku, at), delta in _changes(self.entries or []).items()]
+        changes = _changes(self.entries or [])
+        return [Line(sku, delta, location) for (sku, location), delta in changes.items()]
 
     @property
     def skus(self) -> list[str]:
@@ -47,38 +48,58 @@ class Booking:
 
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
     """Read a command from the ledger. Its notice may be reopened after the command was undone."""
-    entries = [each for each in await _entries(client, seq) if each.kind != "already_counted"]
+    entries = [entry for entry in await _entries(client, seq) if entry.kind != "already_counted"]
+    undos = await _undos_of(client, seq)
+    last_seq = undos[-1] if undos else seq
     # An undo can itself be undone. The command then counts again, and needs a new undo key.
-    chain = [seq]
-    while isinstance(undo := await client.resolve(_key_of(chain[-1]), timeout=_TIMEOUT_S), Receipt):
-        if undo.seq <= chain[-1]:  # Another program has used the key.
-            break
-        chain.append(undo.seq)
-    if len(chain) % 2:
-        return Booking(seq, entries, is_undone, undo_key=_key_of(chain[-1]))
-    undone = await _entries(client, chain[-1])
-    counted = [(each.sku, each.location) for each in undone if each.kind == "already_counted"]
-    # A reversed count can have such an entry, and still change the stock.
-    changes = _changes(undone)
-    kept = dict.fromkeys(sku for sku, location in counted if not changes[sku, location])
-    return Booking(seq, entries, True, list(kept))
+    if len(undos) % 2 == 0:
+        return Booking(seq, entries, is_undone, undo_key=_key_of(last_seq))
+    counted_since = _left_unchanged(await _entries(client, last_seq))
+    return Booking(seq, entries, is_undone=True, counted_since=counted_since)
+
+
+async def _undos_of(client: InventoryClient, seq: int) -> list[int]:
+    """Return the seqs of the page's undo of a command, of the undo of that undo, and so on."""
+    undos: list[int] = []
+    while True:
+        undo = await client.resolve(_key_of(seq), timeout=_TIMEOUT_S)
+        if not isinstance(undo, Receipt):
+            return undos
+        if undo.seq <= seq:  # Another program has used the key.
+            return undos
+        seq = undo.seq
+        undos.append(seq)
+
+
+def _left_unchanged(undo_entries: list[LedgerEntry]) -> list[str]:
+    """Return the SKUs whose stock an undo did not change, because they were counted since."""
+    changes = _changes(undo_entries)
+    skus = [
+        entry.sku
+        for entry in undo_entries
+        # A reversed count can have such an entry, and still change the stock.
+        if entry.kind == "already_counted" and not changes[entry.sku, entry.location]
+    ]
+    return list(dict.fromkeys(skus))
 
 
 def _changes(entries: list[LedgerEntry]) -> Counter[tuple[str, str]]:
     changes: Counter[tuple[str, str]] = Counter()
-    for each in entries:
-        changes[each.sku, each.location] += each.delta
+    for entry in entries:
+        changes[entry.sku, entry.location] += entry.delta
     return changes
 
 
 async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
+    """Return all ledger entries of one command, which may span several pages."""
     # Servers of earlier releases do not know `until`.
     entries: list[LedgerEntry] = []
     after = None
     while True:
         page = await client.ledger(since=seq, after=after, limit=_PAGE_ROWS, timeout=_TIMEOUT_S)
         entries += [entry for entry in page if entry.seq == seq]
-        if (after := page.next) is None or any(entry.seq > seq for entry in page):
+        after = page.next
+        if after is None or any(entry.seq > seq for entry in page):
             return entries
 
 

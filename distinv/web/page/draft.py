@@ -21,7 +21,7 @@ from distinv.web.page.visit import Visit
 LINES_MAX = 500
 FIELDS_PER_LINE = 3
 CODE_CHARS_MAX = 128
-_LINE_FIELD = re.compile(r"(sku|code)\.([0-9a-f]{1,8})")
+_LINE_FIELD = re.compile(r"(?P<kind>sku|code)\.(?P<id>[0-9a-f]{1,8})")
 _TYPED_AMOUNT = re.compile(r"[0-9]{1,3}|[0-9]*[.,][0-9]+")
 """Matches input in the barcode field that may be the amount of the item that was just scanned."""
 
@@ -39,7 +39,10 @@ class DraftLine:
 
     @property
     def scans(self) -> int:
-        return int(self.text) if self.text.isdecimal() and len(self.text) < 7 else 1
+        """The number of scans of a line without an item. A tampered field counts as one."""
+        if self.text.isdecimal() and len(self.text) < 7:
+            return int(self.text)
+        return 1
 
 
 @define
@@ -52,57 +55,82 @@ class CheckedLine:
     is_questioned: bool = False
 
 
+def _read_lines(fields: Mapping[str, str]) -> list[DraftLine]:
+    """Return the lines in a form. This is the inverse of `Draft.fields`."""
+    lines = []
+    for name, code in fields.items():
+        found = _LINE_FIELD.fullmatch(name)
+        if found is None:
+            continue
+        line_id = found["id"]
+        line = DraftLine(
+            code,
+            has_item=found["kind"] == "sku",
+            text=fields.get(f"quantity.{line_id}", "").strip(),
+            confirmed=fields.get(f"confirmed.{line_id}", ""),
+            id=line_id,
+        )
+        lines.append(line)
+    return lines
+
+
 class Draft:
     def __init__(self, visit: Visit, fields: Mapping[str, str]) -> None:
         """Read the lines, newest first. A code that has been assigned since gets its item."""
-        self._visit, self._copy = visit, visit.stock.copy
-        self.lines = [
-            DraftLine(
-                value,
-                found[1] == "sku",
-                fields.get(f"quantity.{found[2]}", "").strip(),
-                fields.get(f"confirmed.{found[2]}", ""),
-                found[2],
-            )
-            for name, value in fields.items()
-            if (found := _LINE_FIELD.fullmatch(name))
-        ]
-        for line in [line for line in reversed(self.lines) if not line.has_item]:
-            if len(skus := self._copy.scanned(line.code)) == 1:
+        self._visit = visit
+        self._copy = visit.stock.copy
+        self.lines = _read_lines(fields)
+        # A chosen line moves to the top, so going from the oldest keeps their order.
+        without_item = [line for line in reversed(self.lines) if not line.has_item]
+        for line in without_item:
+            skus = self._copy.scanned(line.code)
+            if len(skus) == 1:
                 self.choose(line.id, skus[0])
 
     def fields(self) -> dict[str, str]:
         """Return the form fields from which this draft can be read again."""
         fields = {}
         for line in self.lines:
-            fields[f"{'sku' if line.has_item else 'code'}.{line.id}"] = line.code
-            fields[f"quantity.{line.id}"], fields[f"confirmed.{line.id}"] = (
-                line.text,
-                line.confirmed,
-            )
+            kind = "sku" if line.has_item else "code"
+            fields[f"{kind}.{line.id}"] = line.code
+            fields[f"quantity.{line.id}"] = line.text
+            fields[f"confirmed.{line.id}"] = line.confirmed
         return fields
 
     def scan(self, code: str) -> bool:
         """Add a scan, and return whether there was room for it. An unknown code gets a line too."""
         skus = self._copy.scanned(code) or self._copy.scanned(code.strip())
-        code, newest = code.strip()[:CODE_CHARS_MAX], self.lines[0] if self.lines else None
         if len(skus) == 1:
             return self._add(self._copy.items[skus[0]], 1)
-        if not skus and newest and not newest.text and _TYPED_AMOUNT.fullmatch(code):
-            newest.text = code
+        code = code.strip()[:CODE_CHARS_MAX]
+        if not skus and self._is_amount_of_newest(code):
+            self.lines[0].text = code
             return True
-        line = next((x for x in self.lines if not x.has_item and x.code == code), None)
-        if line is None:
-            return self._put_first(DraftLine(code, False, "1"))
-        line.text = str(line.scans + 1)
-        return self._put_first(line)
+        return self._add_code(code)
+
+    def _is_amount_of_newest(self, code: str) -> bool:
+        """Return whether the input is the quantity that the newest line is waiting for."""
+        if not self.lines or self.lines[0].text:
+            return False
+        return _TYPED_AMOUNT.fullmatch(code) is not None
+
+    def _add_code(self, code: str) -> bool:
+        """Count a scan of a code that is unknown or shared, until an item is chosen for it."""
+        for line in self.lines:
+            if not line.has_item and line.code == code:
+                line.text = str(line.scans + 1)
+                return self._put_first(line)
+        return self._put_first(DraftLine(code, has_item=False, text="1"))
 
     def choose(self, line_id: str, sku: str) -> None:
         """Give an item to a line whose code is unknown or shared."""
-        line = next((x for x in self.lines if x.id == line_id and not x.has_item), None)
-        if line is not None and sku in self._copy.items:
-            self.remove(line_id)
-            self._add(self._copy.items[sku], line.scans)
+        if sku not in self._copy.items:
+            return
+        for line in self.lines:
+            if line.id == line_id and not line.has_item:
+                self.remove(line_id)
+                self._add(self._copy.items[sku], line.scans)
+                return
 
     def remove(self, line_id: str) -> None:
         self.lines = [line for line in self.lines if line.id != line_id]
@@ -110,18 +138,24 @@ class Draft:
     def _add(self, item: Item, count: int) -> bool:
         """Add to an item's line. Each scan of a weighed item starts a line without a quantity."""
         if item.scale:
-            return self._put_first(DraftLine(item.sku, True))
+            return self._put_first(DraftLine(item.sku, has_item=True))
         for line in self.lines:
-            if line.has_item and line.code == item.sku and (known := self.check(line).quantity):
-                line.text = line.confirmed = str(known + count)
+            if not line.has_item or line.code != item.sku:
+                continue
+            quantity = self.check(line).quantity
+            if quantity:  # A line that needs attention is left as the visitor entered it.
+                line.text = line.confirmed = str(quantity + count)
                 return self._put_first(line)
-        return self._put_first(DraftLine(item.sku, True, str(count), str(count)))
+        text = str(count)
+        return self._put_first(DraftLine(item.sku, has_item=True, text=text, confirmed=text))
 
     def _put_first(self, line: DraftLine) -> bool:
+        """Move or add a line to the top, and return whether there was room for it."""
         self.remove(line.id)
-        if has_room := len(self.lines) < LINES_MAX:
-            self.lines.insert(0, line)
-        return has_room
+        if len(self.lines) >= LINES_MAX:
+            return False
+        self.lines.insert(0, line)
+        return True
 
     def check(self, line: DraftLine) -> CheckedLine:
         """Return a line's item and quantity, or the reason why the line cannot be booked."""
@@ -137,11 +171,13 @@ class Draft:
             quantity = self._visit.quantity(line.text or "0", item, line.confirmed)
         except FormError as error:
             return CheckedLine(line, item, 0, str(error), isinstance(error, QuantityQuestioned))
-        return CheckedLine(line, item, quantity, "" if quantity else _("Enter a quantity above 0."))
+        if not quantity:
+            return CheckedLine(line, item, 0, _("Enter a quantity above 0."))
+        return CheckedLine(line, item, quantity)
 
     def totals(self) -> Counter[str]:
         """Return the quantity of each item, without the lines that need attention."""
         totals = Counter[str]()
         for checked in map(self.check, self.lines):
             totals[checked.line.code] += checked.quantity
-        return +totals
+        return +totals  # The unary plus drops the totals of 0.

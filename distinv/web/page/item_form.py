@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from attrs import evolve
 from starlette.responses import Response
@@ -74,9 +74,13 @@ async def _edit(visit: Visit) -> Response:
 
 
 async def _save(visit: Visit) -> Response:
-    _, is_new = visit.language, visit.route.path == "/ui/new-item"
+    """Create or update the item, or show the form again with the problem."""
+    _ = visit.language
+    is_new = visit.route.path == "/ui/new-item"
     sku = visit.form.get("sku", "").strip() if is_new else visit.query.get("sku", "")
-    before, entered, shared = _submitted(visit, "was_"), _submitted(visit, ""), ""
+    before = _submitted(visit, "was_")
+    entered = _submitted(visit, "")
+    shared = visit.form.get("shared", "")
     try:
         if is_new:
             seq = await _create(visit, sku, entered)
@@ -84,21 +88,25 @@ async def _save(visit: Visit) -> Response:
             seq = await _update(visit, sku, before, entered)
     except _Conflict as conflict:
         # The visitor has now seen the other values, so saving again replaces them.
-        before, entered = conflict.current, _merged(conflict.current, before, entered)
+        entered = _merged(conflict.current, before, entered)
+        before = conflict.current
         visit.fail(conflict)
     except ItemNotEmpty:
         visit.fail(FormError(_("The unit can change only while the item has no stock or orders.")))
+    except _SharedCodes as warning:
+        shared = warning.codes  # The form returns them, so saving again accepts them.
+        visit.fail(warning)
+    except VersionMismatch:
+        visit.fail(FormError(_("The servers need an upgrade to store barcodes.")))
     except (DistinvError, FormError) as error:
-        shared = error.codes if isinstance(error, _SharedCodes) else ""
-        outdated = FormError(_("The servers need an upgrade to store barcodes."))
-        visit.fail(outdated if isinstance(error, VersionMismatch) else error)
+        visit.fail(error)
     else:
         await visit.catch_up(seq)
         if visit.query.get("back"):
             return visit.redirect(visit.back(code=visit.query.get("barcode") and sku))
         return visit.redirect("/ui/article", sku=sku, saved=1)
     item = None if is_new else visit.stock.get_item(sku)
-    return _render(visit, item, entered, before, shared or visit.form.get("shared", ""))
+    return _render(visit, item, entered, before, shared)
 
 
 def _render(
@@ -122,6 +130,7 @@ def _render(
 
 
 async def _create(visit: Visit, sku: str, entered: Fields) -> int:
+    """Create an item, and return the seq that shows it. A repeated form is no error."""
     _ = visit.language
     if not sku:
         raise FormError(_("Enter a SKU."))
@@ -146,13 +155,15 @@ async def _check_is_repeated(visit: Visit, item: Item, point: int | None) -> int
 
 
 async def _update(visit: Visit, sku: str, before: Fields, entered: Fields) -> int:
+    """Apply the visitor's changes to the latest item, and return the seq that shows them."""
     _ = visit.language
     for _attempt in range(_ATTEMPTS):
         stored, stored_point = await _read(visit, sku)
         current = _fields_of(visit, stored, stored_point)
         _check_conflicts(visit, current, before, entered)
         fields = _merged(current, before, entered)
-        item, point = _item_with(visit, stored, fields), stored_point
+        item = _item_with(visit, stored, fields)
+        point = stored_point
         if any(fields[name] != current[name] for name in ("reorder_point", "unit", "scale")):
             point = _reorder_point(visit, item, fields)
         _check_codes(visit, sku, [code for code in item.barcodes if code not in stored.barcodes])
@@ -187,12 +198,14 @@ async def _send(
         if_version=old.version,
     )
     # The unit of an item cannot change while it has a reorder point.
-    clears = old_point is not None and (new.unit, new.scale) != (old.unit, old.scale)
-    operations = [
-        *([calls.set_thresholds(new.sku, reorder_point=None)] if clears else []),
-        put,
-        *([calls.set_thresholds(new.sku, reorder_point=point)] * (clears or point != old_point)),
-    ]
+    changes_unit = (new.unit, new.scale) != (old.unit, old.scale)
+    must_clear_point = changes_unit and old_point is not None
+    operations: list[calls.Call[Any]] = []
+    if must_clear_point:
+        operations.append(calls.set_thresholds(new.sku, reorder_point=None))
+    operations.append(put)
+    if must_clear_point or point != old_point:
+        operations.append(calls.set_thresholds(new.sku, reorder_point=point))
     return (await visit.client.execute(operations)).seq
 
 
@@ -211,6 +224,7 @@ def _fields_of(visit: Visit, item: Item, point: int | None) -> Fields:
 
 
 def _submitted(visit: Visit, prefix: str) -> Fields:
+    """Return the entered values, or with the prefix "was_", those that the form opened with."""
     fields = {name: _line(visit.form.get(prefix + name, "")) for name in _SINGLE_VALUES}
     codes = visit.form.get(f"{prefix}barcodes", "").replace("\t", "\n").split("\n")
     fields["unit"] = fields["unit"] or "each"
@@ -229,17 +243,24 @@ def _codes(fields: Fields) -> list[str]:
 def _merged(current: Fields, before: Fields, entered: Fields) -> Fields:
     """Apply the visitor's changes, from `before` to `entered`, to the current values."""
     changes = {name: entered[name] for name in _SINGLE_VALUES if entered[name] != before[name]}
-    old, new = dict.fromkeys(_codes(before)), dict.fromkeys(_codes(entered))
-    codes = [code for code in _codes(current) if code in new or code not in old]
+    old = dict.fromkeys(_codes(before))
+    new = dict.fromkeys(_codes(entered))
+    removed = old.keys() - new.keys()
+    added = [code for code in new if code not in old]
+    codes = [code for code in _codes(current) if code not in removed]
+    # One barcode can have several spellings, and someone else may have added another of them.
     known = {*map(normal_form, codes)}
-    codes += [code for code in new if code not in old and normal_form(code) not in known]
+    codes += [code for code in added if normal_form(code) not in known]
     return {**current, **changes, "barcodes": "\n".join(codes)}
 
 
 def _item_with(visit: Visit, item: Item, fields: Fields) -> Item:
     """Return `item` with the fields' values. Text that the visitor left alone stays exact."""
-    _, codes = visit.language, dict.fromkeys(_codes(fields))
-    name, unit, scale = fields["name"], fields["unit"], fields["scale"] or "0"
+    _ = visit.language
+    codes = dict.fromkeys(_codes(fields))
+    name = fields["name"]
+    unit = fields["unit"]
+    scale = fields["scale"] or "0"
     if scale not in map(str, range(LIMITS.scale_max + 1)):
         raise FormError(_("Enter 0 to {most} decimal places.", most=LIMITS.scale_max))
     if len(codes) > BARCODES_MAX:
@@ -260,15 +281,17 @@ def _reorder_point(visit: Visit, item: Item, fields: Fields) -> int | None:
 
 
 def _check_conflicts(visit: Visit, current: Fields, before: Fields, entered: Fields) -> None:
+    """Raise _Conflict if someone else has changed a field on which the visitor relies."""
     _ = visit.language
     labels = _("Name"), _("Unit"), _("Decimal places"), _("Reorder point"), _("Discontinued")
-    # A reorder point that was entered for another unit would mean another quantity.
-    needs_unit = entered["reorder_point"] != before["reorder_point"]
+    relied_on = {name for name in _SINGLE_VALUES if entered[name] != before[name]}
+    if "reorder_point" in relied_on:
+        # A reorder point that was entered for another unit would mean another quantity.
+        relied_on.add("unit")
     conflicts = [
         f"{label}: {current[name] or '–'}"
         for name, label in zip(_SINGLE_VALUES, labels, strict=True)
-        if current[name] not in (before[name], entered[name])
-        and (entered[name] != before[name] or (needs_unit and name == "unit"))
+        if name in relied_on and current[name] not in (before[name], entered[name])
     ]
     if conflicts:
         message = _(
@@ -280,16 +303,21 @@ def _check_conflicts(visit: Visit, current: Fields, before: Fields, entered: Fie
 
 def _check_codes(visit: Visit, sku: str, codes: Sequence[str]) -> None:
     """Ask before a code is added that already leads to another item."""
-    _, copy = visit.language, visit.stock.copy
-    others = {code: other for code in codes for other in copy.scanned(code) if other != sku}
-    if others and visit.form.get("shared") != (shared := " ".join(others)):
-        warnings = [
-            _(
-                "{code} already belongs to {name} ({sku}).",
-                code=code,
-                name=visit.name_of(to),
-                sku=to,
-            )
-            for code, to in [*others.items()][:5]
-        ]
-        raise _SharedCodes(" ".join(warnings), shared)
+    _ = visit.language
+    copy = visit.stock.copy
+    owners = {code: owner for code in codes for owner in copy.scanned(code) if owner != sku}
+    if not owners:
+        return
+    shared = " ".join(owners)
+    if visit.form.get("shared") == shared:
+        return  # The visitor has seen the warning for exactly these codes.
+    warnings = [
+        _(
+            "{code} already belongs to {name} ({sku}).",
+            code=code,
+            name=visit.name_of(owner),
+            sku=owner,
+        )
+        for code, owner in [*owners.items()][:5]
+    ]
+    raise _SharedCodes(" ".join(warnings), shared)

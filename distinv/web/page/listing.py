@@ -26,7 +26,7 @@ _DOWNLOAD_ROWS = 1_000
 _QUERIES_MAX = 5
 """Maximum number of queries for one screen. A server ends a query after a bounded scan."""
 _TRAIL_MAX = 30
-_CURSOR = re.compile(r"([0-9]{1,17})(?:-([0-9]{1,17}))?")
+_CURSOR = re.compile(r"[0-9]{1,17}(?:-[0-9]{1,17})?")
 
 
 @frozen
@@ -53,8 +53,9 @@ class Screen(Generic[T]):
 
 def page_number(visit: Visit, total: int, rows: int = ROWS) -> tuple[int, int]:
     """Return the number of the page to show, and the number of pages."""
-    pages = max(1, -(-total // rows))
-    return min(max(1, visit.number("page")), pages), pages
+    pages = max(1, (total + rows - 1) // rows)
+    wanted = max(1, visit.number("page"))
+    return min(wanted, pages), pages
 
 
 async def read_screen(visit: Visit, source: Callable[[Visit], Fetch[T]]) -> Screen[T] | None:
@@ -63,11 +64,8 @@ async def read_screen(visit: Visit, source: Callable[[Visit], Fetch[T]]) -> Scre
     Cursors lead in one direction only. The parameter `after` therefore keeps the latest cursors, so
     that the visitor can go back.
     """
-    trail = [*filter(None, map(_CURSOR.fullmatch, visit.query.get("after", "").split("_")))]
-    cursor: Cursor | None = None
-    if trail:
-        first, second = trail[-1].groups()
-        cursor = int(first) if second is None else (int(first), int(second))
+    trail = [text for text in visit.query.get("after", "").split("_") if _CURSOR.fullmatch(text)]
+    cursor = _parse_cursor(trail[-1]) if trail else None
     _ = visit.language
     rows: list[T] = []
     try:
@@ -77,7 +75,8 @@ async def read_screen(visit: Visit, source: Callable[[Visit], Fetch[T]]) -> Scre
         for _query in range(_QUERIES_MAX):
             page = await fetch(cursor, ROWS - len(rows))
             rows += page
-            if (cursor := page.next) is None or len(rows) >= ROWS:
+            cursor = page.next
+            if cursor is None or len(rows) >= ROWS:
                 break
     except Unavailable:
         visit.version = ""  # Send no ETag, so that the next poll tries again.
@@ -86,15 +85,29 @@ async def read_screen(visit: Visit, source: Callable[[Visit], Fetch[T]]) -> Scre
         outdated = FormError(_("The servers need an upgrade for this search."))
         visit.fail(outdated if isinstance(error, VersionMismatch) else error)
         return Screen()
-    passed = [each[0] for each in trail[-_TRAIL_MAX:]]
-    last = "-".join(map(str, cursor)) if isinstance(cursor, tuple) else str(cursor)
-    return Screen(
-        rows,
-        visit.here(after="_".join(passed[:-1])) if trail else "",
-        "" if cursor is None else visit.here(after="_".join([*passed, last])),
-        is_partial=cursor is not None and len(rows) < ROWS,
-        archived_to=page.archived_to,
-    )
+    previous_link, next_link = _links(visit, trail[-_TRAIL_MAX:], cursor)
+    is_partial = cursor is not None and len(rows) < ROWS
+    return Screen(rows, previous_link, next_link, is_partial, page.archived_to)
+
+
+def _links(visit: Visit, trail: list[str], next_cursor: Cursor | None) -> tuple[str, str]:
+    """Return the addresses of the previous and the next screen, or "" where there is none."""
+    previous_link = ""
+    if trail:
+        previous_link = visit.here(after="_".join(trail[:-1]))
+    next_link = ""
+    if next_cursor is not None:
+        next_link = visit.here(after="_".join([*trail, _format_cursor(next_cursor)]))
+    return previous_link, next_link
+
+
+def _parse_cursor(text: str) -> Cursor:
+    first, _, second = text.partition("-")
+    return (int(first), int(second)) if second else int(first)
+
+
+def _format_cursor(cursor: Cursor) -> str:
+    return "-".join(map(str, cursor)) if isinstance(cursor, tuple) else str(cursor)
 
 
 async def read_all(fetch: Fetch[T]) -> AsyncIterator[T]:
@@ -124,7 +137,8 @@ def sku_filter(visit: Visit) -> str | None:
 
 def scanned_sku(visit: Visit, code: str) -> str | None:
     """Return the SKU that a code identifies, or None. Raises FormError if there are several."""
-    _, copy = visit.language, visit.stock.copy
+    _ = visit.language
+    copy = visit.stock.copy
     skus = copy.scanned(code) or copy.scanned(code.strip())
     if len(skus) > 1:
         raise FormError(

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from functools import cache, partial
 from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
-from distinv.model import MAIN, Cursor, Item, Page, Reservation, ReservationState
+from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
@@ -68,11 +68,12 @@ async def _order(visit: Visit) -> Response:
     order = await _read(visit)
     lines = _lines_of(visit, order)
     page, pages = page_number(visit, len(lines), _LINES)
+    missing_first = sorted(lines, key=lambda line: not line.missing)
     locations = [line.location for line in order.lines]
     return visit.render(
         "order",
         order=order,
-        lines=sorted(lines, key=lambda line: not line.missing)[(page - 1) * _LINES : page * _LINES],
+        lines=missing_first[(page - 1) * _LINES : page * _LINES],
         page=page,
         pages=pages,
         goods=_goods_of(lines),
@@ -82,12 +83,16 @@ async def _order(visit: Visit) -> Response:
 
 async def _advance(visit: Visit) -> Response:
     """Commit, ship or cancel an order, unless it has changed since the visitor saw it."""
-    _, client, action = visit.language, visit.client, visit.form.get("action", "")
+    _ = visit.language
+    client = visit.client
+    action = visit.form.get("action", "")
     commands = {"commit": client.commit, "ship": client.fulfill, "cancel": client.release}
-    order, shown = await _read(visit), visit.form.get("version", "")
+    order = await _read(visit)
+    shown = visit.form.get("version", "")
     try:
         if action not in commands:
             raise FormError(_("Choose one of the buttons."))
+        # A form that is sent twice has changed the order itself. Its key replays the first result.
         is_repeated = order.state not in _OPEN or (action, order.state) == ("commit", "committed")
         if shown != str(order.version) and not is_repeated:
             raise FormError(_("The order has changed in the meantime. Check it, and try again."))
@@ -101,17 +106,21 @@ async def _advance(visit: Visit) -> Response:
         visit.fail(error)
         return await _order(visit)
     await visit.catch_up(order.version)
-    return visit.redirect("/ui/order", id=order.id, booked=action == "ship" and order.version)
+    booked_seq = order.version if action == "ship" else 0  # Only shipping moves any stock.
+    return visit.redirect("/ui/order", id=order.id, booked=booked_seq)
 
 
 async def table(visit: Visit) -> Table:
-    _, fetch = visit.language, _reservations(visit)
+    """Return the filtered orders for a download, with one row for each line of an order."""
+    _ = visit.language
+    fetch = _reservations(visit)
     state = cache(macros("list_parts", _).state)
 
     async def rows() -> AsyncIterator[Row]:
         async for order in read_all(fetch):
             for line in _lines_of(visit, order):
-                item, numbers = line.item, (line.open, line.shipped, line.cancelled, line.missing)
+                item = line.item
+                numbers = (line.open, line.shipped, line.cancelled, line.missing)
                 yield (
                     *(str(order.id), order.reference, order.created_at, str(state(order.state))),
                     *(item.sku, item.name, line.location),
@@ -125,8 +134,11 @@ async def table(visit: Visit) -> Table:
 
 
 def _show(visit: Visit) -> str:
+    """Return the chosen key of `_STATES`. A search for a reference also finds closed orders."""
     show = visit.query.get("show", "")
-    return show if show in _STATES else "all" if visit.query.get("reference") else "open"
+    if show in _STATES:
+        return show
+    return "all" if visit.query.get("reference") else "open"
 
 
 async def _read(visit: Visit) -> Reservation:
@@ -139,11 +151,13 @@ async def _read(visit: Visit) -> Reservation:
 
 def _reservations(visit: Visit) -> Fetch[Reservation]:
     """List open orders oldest first, as they are worked on, and all orders newest first."""
-    show, sku = _show(visit), sku_filter(visit)
+    show = _show(visit)
+    sku = sku_filter(visit)
+    newest_first = show == "all"
 
     async def fetch(after: Cursor | None, limit: int) -> Page[Reservation]:
         pages: list[Page[Reservation]] = []
-        for state in _STATES[show]:
+        for state in _STATES[show]:  # A query can filter by only one state.
             try:
                 page = await visit.client.list_reservations(
                     state,
@@ -152,7 +166,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                     after=after,
                     # The additional row shows whether there is another page.
                     limit=min(limit + 1, 1_000),
-                    newest_first=show == "all",
+                    newest_first=newest_first,
                     timeout=READ_TIMEOUT_S,
                 )
             except InvalidRequest:
@@ -161,39 +175,72 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                     raise
             else:
                 pages.append(page)
-        # Beyond the lowest cursor, the orders in one of the states have not been read yet.
-        end = min([page.next for page in pages if isinstance(page.next, int)], default=None)
-        by_id = {order.id: order for page in pages for order in page}
-        ids = [*by_id] if show == "all" else sorted(n for n in by_id if end is None or n <= end)
-        orders = tuple(by_id[each] for each in ids[:limit])
-        return Page(orders, orders[-1].id if len(ids) > limit else end)
+        return _merged(pages, limit, newest_first=newest_first)
 
     return fetch
 
 
+def _merged(pages: list[Page[Reservation]], limit: int, *, newest_first: bool) -> Page[Reservation]:
+    """Merge the pages of several states into one. With `newest_first`, there is only one page."""
+    cursors = [page.next for page in pages if isinstance(page.next, int)]
+    end = min(cursors, default=None)
+    # An order whose state changed between two queries can be on both pages.
+    by_id = {order.id: order for page in pages for order in page}
+    orders = list(by_id.values())
+    if not newest_first:
+        orders.sort(key=lambda order: order.id)
+        if end is not None:
+            # Beyond the lowest cursor, the orders in one of the states have not been read yet.
+            orders = [order for order in orders if order.id <= end]
+    if len(orders) > limit:
+        orders = orders[:limit]
+        end = orders[-1].id
+    return Page(tuple(orders), end)
+
+
 def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
-    copy = visit.stock.copy
-    left = {(line.sku, line.location or MAIN): line.quantity for line in order.lines}
-    shipped = {(line.sku, line.location or MAIN): line.quantity for line in order.fulfilled}
+    """Return one line for each level of an order, with its open, shipped and cancelled units."""
+    unshipped = _quantities(order.lines)
+    shipped = _quantities(order.fulfilled)
     if order.state == "fulfilled":
-        left, shipped = {}, shipped or left
+        # An order that was shipped at once does not list its shipments separately.
+        shipped = shipped or unshipped
+        unshipped = {}
+    is_open = order.state in _OPEN
     lines = []
-    for sku, location in sorted(left | shipped):
-        quantity, level = left.get((sku, location), 0), copy.level(sku, location)
-        waits = order.state == "waiting" and quantity > 0
-        is_sellable = location in copy.locations and copy.locations[location].sellable
-        free = level.on_hand - level.reserved - level.committed if is_sellable else 0
+    for sku, location in sorted(unshipped | shipped):
+        quantity = unshipped.get((sku, location), 0)
+        missing = 0
+        is_contested = False
+        if order.state == "waiting" and quantity > 0:
+            level = visit.stock.copy.level(sku, location)
+            free = _free_units(visit, level, location)
+            missing = max(0, quantity - free)
+            is_contested = free < level.waiting
         line = OrderLine(
             visit.item(sku),
             location,
-            open=quantity if order.state in _OPEN else 0,
+            open=quantity if is_open else 0,
             shipped=shipped.get((sku, location), 0),
-            cancelled=0 if order.state in _OPEN else quantity,
-            missing=max(0, quantity - free) if waits else 0,
-            is_contested=waits and free < level.waiting,
+            cancelled=0 if is_open else quantity,
+            missing=missing,
+            is_contested=is_contested,
         )
         lines.append(line)
     return lines
+
+
+def _quantities(lines: Iterable[Line]) -> dict[tuple[str, str], int]:
+    """Return the quantities by SKU and location."""
+    return {(line.sku, line.location or MAIN): line.quantity for line in lines}
+
+
+def _free_units(visit: Visit, level: Level, location: str) -> int:
+    """Return the units of a level that backorders can take."""
+    known = visit.stock.copy.locations.get(location)
+    if known is None or not known.sellable:
+        return 0
+    return level.on_hand - level.reserved - level.committed
 
 
 def _goods_of(lines: list[OrderLine]) -> Literal["missing", "contested", "there", ""]:

@@ -27,7 +27,12 @@ class Filter(NamedTuple):
     location: str
 
     def find(self, copy: StockCopy, start: int, count: int) -> tuple[int, list[Item]]:
+        """Return the number of matching items, and `count` of them from `start` on."""
         return copy.find(self.text, _SELECTIONS[self.show], start, count, self.location)
+
+    def total(self, copy: StockCopy) -> int:
+        total, _items = self.find(copy, 0, 0)
+        return total
 
 
 class Stock(NamedTuple):
@@ -47,13 +52,16 @@ def routes() -> list[PageRoute]:
 
 
 async def _overview(visit: Visit) -> Response:
-    stock, copy, chosen = visit.stock, visit.stock.copy, _filter(visit)
+    copy = visit.stock.copy
+    chosen = _filter(visit)
     visit.stop_if_unchanged(copy.position)
-    if (skus := copy.scanned(chosen.text)) and copy.find(chosen.text, "all", 0, 0)[0] == 1:
-        return visit.redirect("/ui/article", sku=skus[0])
-    totals = {show: chosen._replace(show=show).find(copy, 0, 0)[0] for show in _SELECTIONS}
+    scanned = copy.scanned(chosen.text)
+    # A scan into the search field opens its item, unless the text also matches other items.
+    if scanned and Filter(chosen.text, "all", "").total(copy) == 1:
+        return visit.redirect("/ui/article", sku=scanned[0])
+    totals = {show: chosen._replace(show=show).total(copy) for show in _SELECTIONS}
     page, pages = page_number(visit, totals[chosen.show])
-    items = chosen.find(copy, (page - 1) * ROWS, ROWS)[1]
+    _total, items = chosen.find(copy, (page - 1) * ROWS, ROWS)
     return visit.render(
         "overview",
         copy=copy,
@@ -62,11 +70,21 @@ async def _overview(visit: Visit) -> Response:
         page=page,
         pages=pages,
         rows=[_stock_of(copy, item, chosen.location) for item in items],
-        recent=list(islice((each for each in copy.recent() if each.lines), RECENT)),
-        servers_are_well=stock.is_current
-        and all(each.role in _HEALTHY_ROLES and not each.suspect for each in stock.servers)
-        and all((each.lag or 0) <= _LAG_MAX for each in stock.servers),
+        recent=list(islice((change for change in copy.recent() if change.lines), RECENT)),
+        servers_are_well=_are_servers_well(visit),
     )
+
+
+def _are_servers_well(visit: Visit) -> bool:
+    """Return whether the page is up to date, and every server is healthy and keeps up."""
+    if not visit.stock.is_current:
+        return False
+    for server in visit.stock.servers:
+        if server.role not in _HEALTHY_ROLES or server.suspect:
+            return False
+        if server.lag is not None and server.lag > _LAG_MAX:
+            return False
+    return True
 
 
 async def table(visit: Visit) -> Table:
@@ -75,16 +93,17 @@ async def table(visit: Visit) -> Table:
     No column named like a level's quantity holds a sum over locations, because uploading the file
     again would put that sum at one location.
     """
-    _, copy, chosen = visit.language, visit.stock.copy, _filter(visit)
-    items = chosen.find(copy, 0, len(copy.items))[1]
+    _ = visit.language
+    copy = visit.stock.copy
+    chosen = _filter(visit)
+    _total, items = chosen.find(copy, 0, len(copy.items))
 
     def amounts(item: Item, *numbers: int | None) -> Row:
-        return [None if each is None else item.from_units(each) for each in numbers]
+        return [None if number is None else item.from_units(number) for number in numbers]
 
     def levels() -> Iterator[Row]:
         for item in items:
-            kept_at = [level.location for level in copy.levels(item.sku)] or [MAIN]
-            for location in [chosen.location] if chosen.location else kept_at:
+            for location in _locations_to_list(copy, item, chosen):
                 stock = _stock_of(copy, item, location)
                 numbers = stock.on_hand, stock.reserved, stock.waiting, stock.available
                 row = amounts(item, *numbers, stock.reorder_point)
@@ -106,6 +125,13 @@ async def table(visit: Visit) -> Table:
     return Table(f"stock-{chosen.show}", headings, cooperatively(shortages()))
 
 
+def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]:
+    """Return the locations that get a row for an item. An item without any level gets one too."""
+    if chosen.location:
+        return [chosen.location]
+    return [level.location for level in copy.levels(item.sku)] or [MAIN]
+
+
 def _filter(visit: Visit) -> Filter:
     show = visit.query.get("show", "")
     text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
@@ -113,16 +139,19 @@ def _filter(visit: Visit) -> Filter:
 
 
 def _stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
+    """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
-    sellable = [
-        each for each in levels if (at := copy.locations.get(each.location)) and at.sellable
-    ]
+    sellable = [level for level in levels if _is_sellable(copy, level.location)]
     return Stock(
         item,
-        sum(each.on_hand for each in levels),
-        sum(each.reserved + each.committed for each in levels),
-        sum(each.waiting for each in levels),
-        sum(each.available for each in sellable),
+        sum(level.on_hand for level in levels),
+        sum(level.reserved + level.committed for level in levels),
+        sum(level.waiting for level in levels),
+        sum(level.available for level in sellable),
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),
     )
+
+
+def _is_sellable(copy: StockCopy, location: str) -> bool:
+    return location in copy.locations and copy.locations[location].sellable

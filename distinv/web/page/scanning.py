@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
-from distinv.model import Receipt
+from distinv.model import LedgerEntry, Receipt
 from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
@@ -42,41 +42,21 @@ async def _show(visit: Visit) -> Response:
 
 async def _change(visit: Visit) -> Response:
     """Add the scans in the field `code`, one per line of text, and then handle the button `do`."""
-    _, screen = visit.language, _Screen(visit, visit.form)
-    draft, settings = screen.draft, screen.settings
+    _ = visit.language
+    screen = _Screen(visit, visit.form)
     action, _space, argument = visit.form.get("do", "").partition(" ")
-    codes = [code for code in visit.form.get("code", "").split("\n") if code.strip()]
-    if not draft.lines and action != "book":
+    if not screen.draft.lines and action != "book":
         # The Back button can restore an empty form whose key has been used since.
-        settings["key"] = new_key()
+        screen.settings["key"] = new_key()
     try:
-        if len(codes) > LINES_MAX:
-            raise FormError(_("Too many scans at once."))
-        if left_out := [code[:40] for code in codes if not draft.scan(code)]:
-            raise FormError(
-                _(
-                    "A booking can have {count} lines. Book them, and then scan again: {codes}.",
-                    count=LINES_MAX,
-                    codes=", ".join(left_out),
-                )
-            )
-        match action:
-            case "book":
-                return await visit.booked(await screen.book(), screen.address())
-            case "kind":
-                settings["kind"] = argument
-            case "remove":
-                draft.remove(argument)
-            case "choose":
-                line_id, _space, sku = argument.partition(" ")
-                draft.choose(line_id, sku)
-            case "clear":
-                draft.lines.clear()
-            case "again" if argument.isdecimal() and len(argument) < 18:
-                await screen.reopen(int(argument))
+        screen.add_scans(visit.form.get("code", ""))
+        if action == "book":
+            return await visit.booked(await screen.book(), screen.address())
+        await screen.edit(action, argument)
     except IdempotencyKeyReused as error:
+        # The draft was changed after a booking whose response never arrived. Show that booking.
         visit.booking = await read_booking(visit.client, error.original_seq)
-        settings["key"] = new_key()
+        screen.settings["key"] = new_key()
         return screen.render(
             422,
             problem=_(
@@ -106,14 +86,53 @@ class _Screen:
         """Return the address of the screen with the settings that outlast a booking."""
         return with_query(PATH, {name: self.settings[name] for name in _KEPT} | more)
 
+    def add_scans(self, text: str) -> None:
+        """Add one scan per line of text. Raises FormError, naming the scans that had no room."""
+        _ = self._visit.language
+        codes = [code for code in text.split("\n") if code.strip()]
+        if len(codes) > LINES_MAX:
+            raise FormError(_("Too many scans at once."))
+        left_out = []
+        for code in codes:
+            had_room = self.draft.scan(code)
+            if not had_room:
+                left_out.append(code[:40])
+        if left_out:
+            raise FormError(
+                _(
+                    "A booking can have {count} lines. Book them, and then scan again: {codes}.",
+                    count=LINES_MAX,
+                    codes=", ".join(left_out),
+                )
+            )
+
+    async def edit(self, action: str, argument: str) -> None:
+        """Handle a button that changes the draft or its kind. Unknown buttons do nothing."""
+        match action:
+            case "kind":
+                self.settings["kind"] = argument
+            case "remove":
+                self.draft.remove(argument)
+            case "choose":
+                line_id, _space, sku = argument.partition(" ")
+                self.draft.choose(line_id, sku)
+            case "clear":
+                self.draft.lines.clear()
+            case "again" if argument.isdecimal() and len(argument) < 18:
+                await self.reopen(int(argument))
+
     async def book(self) -> Receipt:
-        _, client, settings = self._visit.language, self._visit.client, self.settings
+        """Send the draft as one command of the chosen kind. Raises FormError if incomplete."""
+        _ = self._visit.language
+        client = self._visit.client
+        settings = self.settings
         if not self.draft.lines:
             raise FormError(_("Scan an item first."))
         if any(self.draft.check(line).problem for line in self.draft.lines):
             raise FormError(_("Not booked: correct or remove the marked lines."))
-        lines, location, key = self.draft.totals(), settings["location"], settings["key"]
-        note, reference = settings["note"].strip(), settings["reference"].strip()
+        lines = self.draft.totals()
+        location = settings["location"]
+        key = settings["key"]
         match settings["kind"]:
             case "delivery":
                 reference = settings["delivery_note"].strip()
@@ -130,6 +149,7 @@ class _Screen:
                 place = self._visit.stock.copy.locations.get(location)
                 if place is not None and not place.sellable:
                     raise FormError(_("Nothing is sold from {location}.", location=location))
+                reference = settings["reference"].strip()
                 return await client.purchase(
                     lines, location=location, reference=reference, idempotency_key=key
                 )
@@ -138,7 +158,7 @@ class _Screen:
                     {sku: -quantity for sku, quantity in lines.items()},
                     location=location,
                     reason=settings["reason"],
-                    note=note,
+                    note=settings["note"].strip(),
                     idempotency_key=key,
                 )
             case "write-off":
@@ -154,27 +174,34 @@ class _Screen:
         if self.draft.lines:
             raise FormError(_("Book or remove the current lines first."))
         booking = await read_booking(self._visit.client, seq)
-        if not booking.entries or any(each.kind not in _KINDS for each in booking.entries):
-            return
-        first = booking.entries[0]
+        if not booking.entries or any(entry.kind not in _KINDS for entry in booking.entries):
+            return  # This screen cannot make such a booking.
         counted = set(booking.counted_since)
-        amounts = {each.sku: abs(each.delta) for each in booking.entries if each.sku not in counted}
+        amounts = {
+            entry.sku: abs(entry.delta) for entry in booking.entries if entry.sku not in counted
+        }
         for sku, amount in list(amounts.items())[:LINES_MAX]:
             text = _.entry(amount, self._visit.item(sku))
-            self.draft.lines.append(DraftLine(sku, True, text, text))
-        self.settings |= {
-            "kind": _KINDS[first.kind],
-            "location": booking.locations[0],
-            "delivery_note" if first.kind == "receive" else "reference": first.reference or "",
-            "note": first.note or "",
-        }
+            self.draft.lines.append(DraftLine(sku, has_item=True, text=text, confirmed=text))
+        self._copy_settings(booking.entries[0], booking.locations)
+
+    def _copy_settings(self, first: LedgerEntry, locations: Sequence[str]) -> None:
+        """Take the settings from a booking's first entry. A move lists its source first."""
+        reference_field = "delivery_note" if first.kind == "receive" else "reference"
+        self.settings["kind"] = _KINDS[first.kind]
+        self.settings["location"] = locations[0]
+        self.settings[reference_field] = first.reference or ""
+        self.settings["note"] = first.note or ""
         if first.kind == "transfer":
-            self.settings["destination"] = booking.locations[-1]
+            self.settings["destination"] = locations[-1]
         elif first.kind == "adjust":
             self.settings["reason"] = first.reason or ""
 
     def render(self, status: int = 0, **values: object) -> Response:
-        visit, settings, copy = self._visit, self.settings, self._visit.stock.copy
+        """Render the screen. A kind or location that is not on offer becomes the first one."""
+        visit = self._visit
+        settings = self.settings
+        copy = visit.stock.copy
         if settings["kind"] not in self.kinds:
             settings["kind"] = self.kinds[0] if self.kinds else ""
         if settings["location"] not in visit.locations():
@@ -210,8 +237,8 @@ class _Screen:
         copy = self._visit.stock.copy
         lines = [line for line in self.draft.lines if not line.has_item]
         choices = {line.id: copy.scanned(line.code) for line in lines}
-        for line in [line for line in lines if not choices[line.id]][:_SEARCHES_MAX]:
-            choices[line.id] = [
-                item.sku for item in copy.find(line.code, "all", 0, _SUGGESTIONS)[1]
-            ]
+        unknown = [line for line in lines if not choices[line.id]]
+        for line in unknown[:_SEARCHES_MAX]:  # The code may be a part of a name that was typed.
+            _total, items = copy.find(line.code, "all", 0, _SUGGESTIONS)
+            choices[line.id] = [item.sku for item in items]
         return choices

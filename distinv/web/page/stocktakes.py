@@ -48,25 +48,30 @@ def routes() -> list[PageRoute]:
 async def listing(visit: Visit) -> Response:
     visit.stop_if_unchanged(visit.stock.copy.counted_at)
     listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
-    counts = [each async for each in listed][::-1]
-    closed = [each for each in counts if each.state != "open"][:_CLOSED_SHOWN]
-    return visit.render(
-        "stocktakes", counts=[each for each in counts if each.state == "open"] + closed
-    )
+    newest_first = [count async for count in listed][::-1]
+    still_open = [count for count in newest_first if count.state == "open"]
+    closed = [count for count in newest_first if count.state != "open"]
+    return visit.render("stocktakes", counts=still_open + closed[:_CLOSED_SHOWN])
 
 
 async def begin(visit: Visit) -> Response:
-    location, key = visit.form.get("location", MAIN), visit.form.get("key")
+    location = visit.form.get("location", MAIN)
+    key = visit.form.get("key")
     count = await visit.client.open_count(location=location, idempotency_key=key)
     return visit.redirect("/ui/stocktake", id=count.id)
 
 
 async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
     """Show the counted lines, the items that are not counted yet, or the review before applying."""
-    copy, show = visit.stock.copy, visit.query.get("show", "")
-    # The review has no live updates, so that it cannot change just before a click.
-    shown = {"review": None, "uncounted": copy.position}.get(show, copy.counted_at)
-    visit.stop_if_unchanged(shown)
+    copy = visit.stock.copy
+    show = visit.query.get("show", "")
+    if show == "review":
+        # The review has no live updates, so that it cannot change just before a click.
+        visit.stop_if_unchanged(None)
+    elif show == "uncounted":
+        visit.stop_if_unchanged(copy.position)  # Any movement can change which items have stock.
+    else:
+        visit.stop_if_unchanged(copy.counted_at)
     try:
         at = counting.counted_at(visit)
     except FormError as error:
@@ -74,12 +79,16 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         visit.fail(error)
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     may_count = count.state == "open" and visit.may("count", [count.location])
-    if not ((show == "review" and may_count) or (show == "uncounted" and count.state == "open")):
-        show = ""
     differences = [line for line in count.lines if line.variance and not line.superseded]
-    lines = differences if show == "review" else _differences_first(count)
     uncounted = _uncounted(visit, count)
-    rows = uncounted if show == "uncounted" else lines
+    rows: list[CountLine] | list[str]
+    if show == "review" and may_count:
+        rows = differences
+    elif show == "uncounted" and count.state == "open":
+        rows = uncounted
+    else:
+        show = ""
+        rows = _differences_first(count)
     page, pages = page_number(visit, len(rows), ROWS)
     return visit.render(
         "stocktake",
@@ -105,8 +114,12 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
     Some commands depend on what was read just before them. The lock keeps the other requests of
     this process from getting in between.
     """
-    _, form, number = visit.language, visit.form, visit.number("id")
-    action, sku, unknown_code = form.get("action"), visit.query.get("sku", ""), ""
+    _ = visit.language
+    form = visit.form
+    number = visit.number("id")
+    action = form.get("action")
+    sku = visit.query.get("sku", "")
+    unknown_code = ""
     removed = 0
     try:
         async with lock:
@@ -122,7 +135,8 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
                 await counting.add(visit, number, sku, 0)
             else:
                 code = form.get("code", "")
-                if not (sku := scanned_sku(visit, code) or ""):
+                sku = scanned_sku(visit, code) or ""
+                if not sku:
                     unknown_code = code.strip()
                     raise FormError(_("No item has the code “{code}”.", code=code[:80]))
                 await counting.record_scan(visit, number, visit.stock.get_item(sku))
@@ -133,6 +147,7 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
 
 
 async def _apply(visit: Visit, number: int) -> Response:
+    """Book the differences, unless they have changed since the visitor reviewed them."""
     apply = partial(visit.client.apply_count, number, idempotency_key=visit.form.get("key"))
     version = visit.number("version") if "version" in visit.query else None
     try:
@@ -155,7 +170,9 @@ async def _apply(visit: Visit, number: int) -> Response:
 
 
 async def table(visit: Visit) -> Table:
-    _, copy = visit.language, visit.stock.copy
+    """Return the counted lines for a download, or a sheet on which to count the others."""
+    _ = visit.language
+    copy = visit.stock.copy
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     headings = [_("SKU"), _("Name"), _("Unit"), _("Location"), _("Expected"), _("Counted")]
 
@@ -182,20 +199,22 @@ def _differences_first(count: Count) -> list[CountLine]:
 
 def _uncounted(visit: Visit, count: Count) -> list[str]:
     """Return the SKUs that have stock at an open stocktake's location, but no line."""
+    if count.state != "open":
+        return []
     counted = {line.sku for line in count.lines}
-    stocked = visit.stock.copy.stocked(count.location) if count.state == "open" else ()
-    return [sku for sku in stocked if sku not in counted]
+    return [sku for sku in visit.stock.copy.stocked(count.location) if sku not in counted]
 
 
 def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:
+    """Add up the surpluses and the shortfalls by unit, at the finest scale of variance unit."""
     by_unit: dict[str, list[tuple[int, int]]] = {}
     for line in lines:
         item = visit.item(line.sku)
         by_unit.setdefault(item.unit, []).append((line.variance, item.scale))
     totals = []
     for unit, variances in sorted(by_unit.items()):
-        scale = max(own for _, own in variances)
-        scaled = [variance * 10 ** (scale - own) for variance, own in variances]
-        surplus = sum(each for each in scaled if each > 0)
+        scale = max(item_scale for _, item_scale in variances)
+        scaled = [variance * 10 ** (scale - item_scale) for variance, item_scale in variances]
+        surplus = sum(variance for variance in scaled if variance > 0)
         totals.append(Total(Item("", unit=unit, scale=scale), surplus, sum(scaled) - surplus))
     return totals

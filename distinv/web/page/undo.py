@@ -36,8 +36,10 @@ async def booking_to_show(visit: Visit) -> Booking | None:
 
 async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged()
-    _, booking = visit.language, await read_booking(visit.client, visit.number("seq"))
-    if not (lines := list(enumerate(booking.lines))):
+    _ = visit.language
+    booking = await read_booking(visit.client, visit.number("seq"))
+    lines = list(enumerate(booking.lines))
+    if not lines:
         raise NotFound(_("There is no such booking, or it has been archived."))
     page, pages = page_number(visit, len(lines))
     shown = lines[(page - 1) * ROWS : page * ROWS]
@@ -46,14 +48,11 @@ async def _show(visit: Visit) -> Response:
 
 async def _return(visit: Visit) -> Response:
     """Take back some goods of a sale. The servers know how many have come back before."""
-    _, form, to = visit.language, visit.form, visit.form.get("to", "")
+    _ = visit.language
+    to = visit.form.get("to", "")  # This is "at LOCATION", "nowhere", or else the original place.
     booking = await read_booking(visit.client, visit.number("seq"))
     try:
-        lines = []
-        for at, line in enumerate(booking.lines if booking.is_sale else ()):
-            text = form.get(f"quantity.{at}", "").strip() or "0"
-            if quantity := _.quantity(text, visit.item(line.sku)):
-                lines.append(Line(line.sku, quantity, line.location))
+        lines = _returned_lines(visit, booking)
         if not lines:
             raise FormError(_("Enter a quantity above 0."))
         receipt = await visit.client.reverse(
@@ -62,7 +61,7 @@ async def _return(visit: Visit) -> Response:
             location=to.removeprefix("at ") if to.startswith("at ") else None,
             restock=to != "nowhere",
             reason="returned",
-            idempotency_key=form.get("key"),
+            idempotency_key=visit.form.get("key"),
         )
     except (DistinvError, FormError) as error:
         visit.fail(error)
@@ -70,8 +69,27 @@ async def _return(visit: Visit) -> Response:
     return await visit.booked(receipt, visit.back("/ui/history"))
 
 
+def _returned_lines(visit: Visit, booking: Booking) -> list[Line]:
+    """Return the lines of a sale for which the form has a quantity. Raises FormError."""
+    if not booking.is_sale:
+        return []
+    returned = []
+    for index, line in enumerate(booking.lines):
+        text = visit.form.get(f"quantity.{index}", "").strip() or "0"
+        quantity = visit.language.quantity(text, visit.item(line.sku))
+        if quantity:
+            returned.append(Line(line.sku, quantity, line.location))
+    return returned
+
+
 async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
-    client, seq = visit.client, booking.seq
+    """Return whether the booking's stock was counted since, or is being counted.
+
+    Only then does it matter whether an undo is a return or a correction: a count already includes
+    goods that never left, but not goods that came back after it.
+    """
+    client = visit.client
+    seq = booking.seq
     async for count in client.iter_counts():
         if count.state == "open" and count.location in booking.locations:
             return True
@@ -84,10 +102,12 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
 
 async def _undo(visit: Visit) -> Response:
     """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
-    seq, answer = visit.number("seq"), visit.form.get("returned")
+    seq = visit.number("seq")
+    answer = visit.form.get("returned")
     reason = "returned" if answer == "yes" else "correction"
     try:
-        if (booking := await read_booking(visit.client, seq)).is_undone:
+        booking = await read_booking(visit.client, seq)
+        if booking.is_undone:
             return visit.redirect(visit.back(), undone=seq)
         if not answer and booking.is_sale and await _may_be_counted(visit, booking):
             return visit.render("undo", shortages=(), may_retry=False)

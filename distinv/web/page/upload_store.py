@@ -72,7 +72,7 @@ class UploadedFile:
 
     @property
     def size(self) -> int:
-        return sum([each.size for each in (self.content, self.rejected) if each])
+        return sum([file.size for file in (self.content, self.rejected) if file])
 
     @property
     def is_expired(self) -> bool:
@@ -96,36 +96,48 @@ class UploadStore:
 
     def of(self, owner: Hashable) -> list[UploadedFile]:
         """Return a visitor's uploads. This also deletes the expired uploads of all visitors."""
-        self._owners = {each: its for each, its in self._owners.items() if not each.is_expired}
-        return [each for each, its in self._owners.items() if its == owner]
+        for upload in list(self._owners):
+            if upload.is_expired:
+                self.remove(upload)
+        return [upload for upload in self._owners if self._owners[upload] == owner]
 
     def add(self, owner: Hashable, upload: UploadedFile) -> bool:
         """Store an upload, and return whether there was room.
 
-        To make room, the visitor's own uploads and other visitors' finished uploads are deleted.
-        An unfinished booking is never deleted, because completing it needs its id.
+        The oldest uploads that can be spared are deleted to make room, but only if that suffices.
         """
         own = self.of(owner)
-        spare = [
-            each
-            for each in self._owners
-            if each.state != "begun" and not each.lock.locked()
-            if each in own or each.state != "preview"
-        ]
-        doomed = [each for each in spare if each in own][
-            : max(0, len(own) + 1 - UPLOADS_PER_VISITOR)
-        ]
-        kept = [each for each in [*self._owners, upload] if each not in doomed]
-        spare = [each for each in spare if each not in doomed]
-        while len(kept) > UPLOADS_MAX or sum([each.size for each in kept]) > BYTES_MAX:
+        spare = [old for old in self._owners if _can_spare(old, is_own=old in own)]
+        kept = [*self._owners, upload]
+        # The visitor's own limit comes first, so that one visitor cannot displace all the others.
+        excess = max(0, len(own) + 1 - UPLOADS_PER_VISITOR)
+        own_spare = [old for old in spare if old in own]
+        for old in own_spare[:excess]:
+            spare.remove(old)
+            kept.remove(old)
+        while _exceeds_limits(kept):
             if not spare:
                 return False
             kept.remove(spare.pop(0))
-        self._owners = {each: self._owners.get(each, owner) for each in kept}
+        self._owners[upload] = owner
+        self._owners = {stored: self._owners[stored] for stored in kept}
         return True
 
     def remove(self, upload: UploadedFile) -> None:
         self._owners.pop(upload, None)
+
+
+def _can_spare(upload: UploadedFile, *, is_own: bool) -> bool:
+    """Return whether an upload may be deleted for a new one, of the same visitor if `is_own`."""
+    if upload.state == "begun":
+        return False  # Completing an unfinished booking needs its id.
+    if upload.lock.locked():
+        return False  # A request is using it.
+    return is_own or upload.state != "preview"  # Another visitor is still working on a preview.
+
+
+def _exceeds_limits(uploads: Sequence[UploadedFile]) -> bool:
+    return len(uploads) > UPLOADS_MAX or sum([upload.size for upload in uploads]) > BYTES_MAX
 
 
 def cannot_store(_: Language, error: OSError) -> RequestError:
