@@ -36,12 +36,13 @@ class Members:
 
     def observe(self, envelope: Envelope, time_us: int, now: int) -> bool:
         """Note a peer's record, and return whether that peer has joined, left or changed."""
-        sender, members = envelope.sender, self._members
+        sender = envelope.sender
+        members = self._members
         before = members.pop(sender.node, None)
         if envelope.stops:
             return before is not None
         if len(members) >= self._members_max:
-            del members[next(iter(members))]
+            del members[next(iter(members))]  # This peer has been silent the longest.
         members[sender.node] = Member(
             sender, envelope.read_index, time_us, envelope.latest_us - now
         )
@@ -55,13 +56,14 @@ class Members:
 
         Omit peers whose addresses have been taken over by another server.
         """
-        taken = [self.own_addresses, *[each.addresses for each in self.alive(time_us)]]
-        return [
-            each
-            for each in self._members.values()
-            if self.is_alive(each, time_us)
-            or (time_us - each.seen_us < self._forget_us and each.sender.addresses not in taken)
-        ]
+        taken = [self.own_addresses, *[peer.addresses for peer in self.alive(time_us)]]
+        known = []
+        for member in self._members.values():
+            is_recent = time_us - member.seen_us < self._forget_us
+            is_replaced = member.sender.addresses in taken
+            if self.is_alive(member, time_us) or (is_recent and not is_replaced):
+                known.append(member)
+        return known
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.
@@ -69,9 +71,15 @@ class Members:
         Return 0 if no peer is alive, because at least two clocks are needed. `latest_us` is this
         server's upper bound on the current time (see `Envelope.latest_us`).
         """
-        alive = [each for each in self._members.values() if self.is_alive(each, time_us)]
-        clocks = sorted([latest_us, *[now + each.clock_offset_us for each in alive]])
-        return min(latest_us, clocks[len(alive) // 2]) - 2 * self._skew_us if alive else 0
+        alive = [member for member in self._members.values() if self.is_alive(member, time_us)]
+        if not alive:
+            return 0
+        clocks = sorted([latest_us, *[now + member.clock_offset_us for member in alive]])
+        majority_us = clocks[len(alive) // 2]  # A majority of the clocks are at least this far.
+        # Each value includes the allowed skew once, so twice the skew makes it a lower bound.
+        return min(latest_us, majority_us) - 2 * self._skew_us
 
     def alive(self, time_us: int) -> list[Sender]:
-        return [each.sender for each in self._members.values() if self.is_alive(each, time_us)]
+        return [
+            member.sender for member in self._members.values() if self.is_alive(member, time_us)
+        ]

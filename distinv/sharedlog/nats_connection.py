@@ -126,12 +126,13 @@ class Connection:
 
         The value may be outdated, because NATS does not always announce a change.
         """
-        announced = self._client.info.get("max_payload", 0)
-        return (
-            min(announced, self._client.max_payload) if announced > 0 else self._client.max_payload
-        )
+        announced: int = self._client.info.get("max_payload", 0)
+        if announced > 0:
+            return min(announced, self._client.max_payload)
+        return self._client.max_payload
 
     async def open(self, login: dict[str, Any]) -> None:
+        """Log in and subscribe to replies. Any failure closes the connection."""
         try:
             with self._login_scope:
                 if failure := await self._log_in(login):
@@ -157,7 +158,6 @@ class Connection:
 
         This avoids chaining the driver's exception, which may contain a secret.
         """
-        where = f"NATS at {self.host}"
         name, port = split_host(self.host)
         address = f"[{self.address}]" if ":" in self.address else self.address
         try:
@@ -175,38 +175,54 @@ class Connection:
                 closed_cb=self._on_closed,
                 **login,
             )
-        except ConfigError as error:
+        except Exception as error:
+            return self._explain_login_failure(error, login)
+        return None
+
+    def _explain_login_failure(self, error: Exception, login: dict[str, Any]) -> Exception:
+        """Translate an exception from the driver into one that says what to do.
+
+        A retry may cure LogUnavailable, and the other order of the TLS handshake may cure
+        WrongGreeting. All other failures need a change of the configuration.
+        """
+        where = f"NATS at {self.host}"
+        if isinstance(error, ConfigError):
             return self._problem(str(error))
-        except ImportError:
+        if isinstance(error, ImportError):
             return self._problem(
                 "this login method requires the package nkeys; install distinv[nats]"
             )
-        except NoServersError:
-            return LogUnavailable(f"{where}: {str(self._last_error or '') or 'no response'}")
-        except TimeoutError:
+        if isinstance(error, NoServersError):  # The driver reported the cause to `_on_error`.
+            cause = str(self._last_error or "")
+            return LogUnavailable(f"{where}: {cause or 'no response'}")
+        if isinstance(error, TimeoutError):  # Each side may be waiting for the other to begin.
             return WrongGreeting(f"{where}: no response")
-        except ssl.SSLError as error:
+        if isinstance(error, ssl.SSLError):
             if login["tls_handshake_first"] and error.reason in _NOT_TLS:
                 return WrongGreeting(f"{where} does not begin with a TLS handshake")
             return self._problem(f"{where}: {error}; check NATS_CA, NATS_CERT and NATS_KEY")
-        except (DriverError, OSError) as error:
-            if "authorization" in str(error).lower():
-                return self._problem(
-                    f"{where} rejected the login; check NATS_USER and NATS_PASSWORD, NATS_TOKEN, "
-                    "NATS_CREDS or NATS_NKEY"
-                )
-            if "expecting INFO" in str(error):  # The server timed out waiting for a handshake.
-                return WrongGreeting(f"{where} closed the connection without a greeting")
-            if "secure connection" in str(error).lower():
-                return self._problem(
-                    f"{where} does not offer TLS; enable it, or unset NATS_CA and NATS_CERT"
-                )
-            return LogUnavailable(f"{where}: {str(error) or 'no response'}")
-        except Exception as error:  # The driver does not validate the files that it reads.
+        if isinstance(error, DriverError | OSError):
+            return self._explain_driver_message(str(error))
+        # The driver does not validate the files that it reads. The message may quote a secret.
+        return self._problem(
+            f"{where}: cannot log in ({type(error).__name__}); check NATS_CREDS and NATS_NKEY"
+        )
+
+    def _explain_driver_message(self, message: str) -> Exception:
+        """Translate the login failures that the driver distinguishes only by their wording."""
+        where = f"NATS at {self.host}"
+        if "authorization" in message.lower():
             return self._problem(
-                f"{where}: cannot log in ({type(error).__name__}); check NATS_CREDS and NATS_NKEY"
+                f"{where} rejected the login; check NATS_USER and NATS_PASSWORD, NATS_TOKEN, "
+                "NATS_CREDS or NATS_NKEY"
             )
-        return None
+        if "expecting INFO" in message:  # The server timed out waiting for a handshake.
+            return WrongGreeting(f"{where} closed the connection without a greeting")
+        if "secure connection" in message.lower():
+            return self._problem(
+                f"{where} does not offer TLS; enable it, or unset NATS_CA and NATS_CERT"
+            )
+        return LogUnavailable(f"{where}: {message or 'no response'}")
 
     async def api(self, call: str, **arguments: object) -> Json:
         """Call JetStream's API."""

@@ -41,13 +41,14 @@ from distinv._util.throttle import Throttle
 from distinv.core import events
 from distinv.core.protocols import Holdout
 from distinv.core.sequencer import Sequencer, Startup
-from distinv.entry import Ballot, Entry, NodeId, SnapshotHead
+from distinv.entry import Ballot, Entry, NodeId
 from distinv.errors import ConfigError, LogLost
 from distinv.sharedlog import events as log_events
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
 from distinv.sharedlog.members import Members
 from distinv.sharedlog.records import Envelope, Header, Sender
+from distinv.sharedlog.snapshot_schedule import SnapshotSchedule
 from distinv.storage.api import EntryRecord
 from distinv.transport.api import Address
 from distinv.wire.batch import (
@@ -66,8 +67,10 @@ _BALLOT = Ballot(1, 0)
 """The ballot reported to clients. All relays use the same one, so clients treat them as equals."""
 _BACKLOG_ENTRIES = 256
 """Number of unapplied entries at which the reader pauses."""
-_RECORD_BYTES = 200
-"""Approximate storage used by a record in the service, excluding its batch."""
+_COMMAND_OVERHEAD_BYTES = 64
+"""Space to allow for each command in a batch, in addition to its body."""
+_ENDS_TERM = (ClusterSettings, Revocation, KeyDrop, LimitChange)
+"""The commands that can change which other commands a server would accept (rule 2)."""
 _SMALL_BATCH_BYTES = 1_000
 """Batches up to this size are never suspected of being too large when an append fails."""
 _CATCHING_UP = 0
@@ -108,7 +111,9 @@ class _Pending:
 class Relay(Sequencer):
     def __init__(self, settings: LogSettings, startup: Startup) -> None:
         super().__init__(startup)
-        timing, limits, now, boot = self.timing, self.limits, self.now, startup.boot
+        timing = self.timing
+        limits = self.limits
+        now = self.now
         self.mark_used()  # A cluster on a shared log never dissolves in favor of a duplicate.
         self.commit = self.log.last_index
         self.leader_ballot = _BALLOT
@@ -123,7 +128,7 @@ class Relay(Sequencer):
         self.cluster_id = 0 if current is None else current.cluster_id
         self._sender = Sender(
             self.self_id,
-            boot,
+            startup.boot,
             self.server_name,
             (),
             *startup.speaks,
@@ -161,15 +166,9 @@ class Relay(Sequencer):
         """The relay starts serving only after it has applied the entry with this index."""
         self._stopping = False
         self._lost = ""
+        """The evidence that the log has lost records (rule 6), or empty."""
 
-        self._saving = False
-        self._snapshot: SnapshotHead | None = None
-        self._failed_snapshot: SnapshotHead | None = None
-        """The last snapshot that this relay has failed to install."""
-        self._peer_lags_until_us = 0
-        """Log time until which another relay is presumed to be catching up (rule 8)."""
-        self._bytes_since_snapshot = 0
-        self._snapshot_at = now + timing.compact_us + startup.random.randrange(timing.compact_us)
+        self._snapshots = SnapshotSchedule(timing, limits, now, startup.random)
 
     def step(self, event: events.Event, now: int) -> list[events.Effect]:
         """Handle an event.
@@ -184,9 +183,12 @@ class Relay(Sequencer):
         return out
 
     def deadline(self) -> int:
-        times, pending = [self._snapshot_at], self._pending
+        """Return the time of the next snapshot check, timeout, resend or announcement."""
+        times = [self._snapshots.check_at]
+        pending = self._pending
         if self.serving and self.durability.writing:
             times.append(self.now + self.timing.retry_us)  # Check for a stalled disk.
+        # While the log is known to fail, an overdue record is no news, unless it is the alarm.
         if pending is not None and (self._working_since is not None or self._lost):
             times.append(pending.overdue_at)
         if self._may_append:
@@ -214,13 +216,13 @@ class Relay(Sequencer):
     def cluster_protocol(self) -> int:
         """The newest protocol version that every running server supports."""
         others = self.members.alive(self.time_us)
-        return min([self.protocol, *[each.newest_protocol for each in others]])
+        return min([self.protocol, *[peer.newest_protocol for peer in others]])
 
     def holdouts(self) -> tuple[Holdout, ...]:
         return tuple(
-            Holdout(each.name, each.newest_protocol, reached=True)
-            for each in self.members.alive(self.time_us)
-            if each.newest_protocol < self.protocol
+            Holdout(peer.name, peer.newest_protocol, reached=True)
+            for peer in self.members.alive(self.time_us)
+            if peer.newest_protocol < self.protocol
         )
 
     @property
@@ -231,12 +233,15 @@ class Relay(Sequencer):
 
     def limits_agree(self, supporters: Container[NodeId]) -> bool:
         own = encode_limits(self.limit_options.wanted, self.protocol)
-        return all(each.limits == own for each in self.members.alive(self.time_us))
+        return all(peer.limits == own for peer in self.members.alive(self.time_us))
 
     def announced(self, heard_at: Callable[[NodeId], Address | None]) -> list[ServerInfo]:
-        time_us, found = self.time_us, []
+        """Describe the other relays for clients. `heard_at` gives the source of their packets."""
+        time_us = self.time_us
+        found = []
         for member in self.members.known(time_us):
             sender = member.sender
+            # An address that the operator set comes first, then one that is known to work.
             heard = None if sender.advertised else heard_at(NodeId(sender.node))
             address = heard or next(iter(sender.addresses), None)
             role = "relay" if self.members.is_alive(member, time_us) else "unreachable"
@@ -246,7 +251,7 @@ class Relay(Sequencer):
         return found
 
     def announced_addresses(self) -> list[Address]:
-        return [address for each in self.members.alive(self.time_us) for address in each.addresses]
+        return [address for peer in self.members.alive(self.time_us) for address in peer.addresses]
 
     def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
@@ -260,8 +265,11 @@ class Relay(Sequencer):
         return not self.problem
 
     def name_of(self, node: NodeId) -> str:
-        senders = [self._sender, *[each.sender for each in self.members.known(self.time_us)]]
-        return next((each.name for each in senders if each.node == node), f"{node:016x}")
+        peers = [member.sender for member in self.members.known(self.time_us)]
+        for sender in (self._sender, *peers):
+            if sender.node == node:
+                return sender.name
+        return f"{node:016x}"
 
     def new_header(self) -> Header | None:
         """Return the header for a new log, or None if this server already belongs to a cluster."""
@@ -274,7 +282,9 @@ class Relay(Sequencer):
         Records and log entries are numbered differently. Record 1 corresponds to the first entry
         after the voter set.
         """
-        return self.commit and self.commit - self.log.voter_indexes[-1]
+        if not self.commit:
+            return 0
+        return self.commit - self.log.voter_indexes[-1]
 
     @property
     def has_backlog(self) -> bool:
@@ -283,27 +293,37 @@ class Relay(Sequencer):
     @property
     def term(self) -> int:
         """The current term. Restoring a cluster starts a new term."""
-        return self.log.last.ballot.term + (self.last_record == 0)
+        term = self.log.last.ballot.term
+        if self.last_record == 0:  # The last entry precedes this shared log.
+            return term + 1
+        return term
 
     # --- serving ----------------------------------------------------------------------------------
 
     def _maybe_serve(self) -> None:
+        """Start serving if the log, the disk and the store work, and rule 3 allows it."""
         if self.serving or self._working_since is None or self._stopping or self.stalled:
             return
-        is_appending = self._pending and self._pending.batch
-        if self.applied >= self._serve_from and not is_appending and not self.withdrawn:
-            self.serving, self.leader = True, self.self_id
-            self.log_message(
-                f"ready to serve requests from {self.settings.label}; last applied entry is "
-                f"{self.applied}"
-            )
-            self.emit(events.DropSubmissions())
-            self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
+        if self.withdrawn:
+            return
+        is_appending = self._pending is not None and self._pending.batch
+        if is_appending or self.applied < self._serve_from:
+            return  # Rule 3.
+        self.serving = True
+        self.leader = self.self_id
+        self.log_message(
+            f"ready to serve requests from {self.settings.label}; last applied entry is "
+            f"{self.applied}"
+        )
+        self.emit(events.DropSubmissions())
+        self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
 
     def _stop_serving(self) -> None:
+        """Stop serving, and fail the requests that are in no record yet, so that clients retry."""
         if not self.serving:
             return
-        self.serving, self.leader = False, None
+        self.serving = False
+        self.leader = None
         reason = "no_quorum" if self.problem else "no_leader"
         self.emit(events.DropSubmissions())
         self.emit(events.LeaderChanged(None, _BALLOT, False))
@@ -317,24 +337,28 @@ class Relay(Sequencer):
         self._stop_serving()
 
     def _on_problem(self, problem: str) -> None:
+        """Stop serving until a record of this relay appears in the log again."""
         if self._lost:
             return
         if self._log_throttle.allows(problem, self.now) or not self.problem:
             self.log_message(f"cannot use {self.settings.label}, retrying: {problem}", "warning")
-        self.problem, self._working_since = problem, None
+        self.problem = problem
+        self._working_since = None
         if self._pending is None:  # Otherwise an empty record would delay the first commands.
             self._announce_at = self.now
         self._stop_serving()
 
     def _on_sign_off(self, event: log_events.SignOff) -> None:
-        self._stopping, self._announce_at = True, self.now
+        """Stop serving, and append a last record that tells the others that this server stops."""
+        self._stopping = True
+        self._announce_at = self.now
         self._stop_serving()
 
     def _on_time(self, event: events.TimeReached) -> None:
         pending = self._pending
         if pending is not None and self.now >= pending.overdue_at:
             if self._lost:
-                raise self._lost_error()
+                raise self._lost_error()  # Stop even though the alarm could not be appended.
             if self._working_since is not None:
                 self._on_problem(
                     "appended a record, but timed out waiting for it to appear in the log"
@@ -344,11 +368,11 @@ class Relay(Sequencer):
                 "not accepting requests until a stalled disk write finishes", "warning"
             )
             self._stop_serving()
-        if self.now >= self._snapshot_at:
-            self._snapshot_at = self.now + self.timing.compact_us
+        if self.now >= self._snapshots.check_at:
+            self._snapshots.check_at = self.now + self.timing.compact_us
             if self._is_snapshot_due():
-                self._saving, self._bytes_since_snapshot = True, 0
-                self.emit(log_events.SaveSnapshot(self._snapshot))
+                self._snapshots.begin_saving()
+                self.emit(log_events.SaveSnapshot(self._snapshots.latest))
 
     # --- appending --------------------------------------------------------------------------------
 
@@ -380,7 +404,10 @@ class Relay(Sequencer):
     def _may_append(self) -> bool:
         if self._appending is not None or self.signed_off:
             return False
-        return self.serving or bool(self._lost) or (self._connected and not self.has_backlog)
+        if self.serving or self._lost:
+            return True
+        # A relay with a backlog pauses its reader, so it would not read its own record back.
+        return self._connected and not self.has_backlog
 
     @property
     def _may_ask_to_hold(self) -> bool:
@@ -388,9 +415,10 @@ class Relay(Sequencer):
         if self._appending is not None or not self.needs_snapshot:
             return False
         # A snapshot that has failed may be unusable, so its successor must not be postponed.
-        return self._snapshot not in (None, self._failed_snapshot)
+        return self._snapshots.has_usable_snapshot
 
     def _on_end_turn(self, event: events.EndTurn) -> None:
+        """Append a record if one is due, and write the entries of this turn to the journal."""
         if not self._following and self.identified:
             self._following = True
             self.emit(log_events.FollowLog())
@@ -398,8 +426,8 @@ class Relay(Sequencer):
             self._commit_durable()
         self._maybe_serve()
         if self._may_append:
-            wanted = self._queue or self._reads or self.now >= self._announce_at
-            if self._pending is None and wanted:
+            needs_record = self._queue or self._reads or self.now >= self._announce_at
+            if self._pending is None and needs_record:  # Rule 1.
                 self._pending = self._next_record()
             if self._pending is not None and self.now >= self._pending.send_at:
                 self._send(self._pending)
@@ -411,27 +439,32 @@ class Relay(Sequencer):
             self.emit(write)
 
     def _next_record(self) -> _Pending:
+        """Move the waiting reads, and as many queued commands as fit, into a new record."""
         self._number += 1
         self._announce_at = self.now + self.timing.beacon_us
         timeout_us = self.timing.alarm_us if self._lost else self.timing.log_readback_us
         pending = _Pending(self._number, self.term, self.now + timeout_us, reads=tuple(self._reads))
         self._reads.clear()
         batch: list[LogCommand] = []
-        size, queue = 0, self._queue
+        size = 0
+        queue = self._queue
         while queue and len(batch) < self.limits.batch_commands:
             command = queue[0]
             body = command.command if type(command) is SessionCommand else encode_batch([command])
-            size += 64 + len(body)
+            size += _COMMAND_OVERHEAD_BYTES + len(body)
+            # The first command is always taken. If it is too large, the service rejects it.
             if batch and size > self._batch_bytes_max:
                 break
-            if type(command) in (ClusterSettings, Revocation, KeyDrop, LimitChange):
+            if type(command) in _ENDS_TERM:
                 pending.ends_term = True
             batch.append(queue.popleft())
         if batch:
-            pending.commands, pending.batch = tuple(batch), encode_batch(batch)
+            pending.commands = tuple(batch)
+            pending.batch = encode_batch(batch)
         return pending
 
     def _send(self, pending: _Pending) -> None:
+        """Append a copy of a record, with this server's current details, position and time."""
         if self.now >= self._addresses_at:
             self._addresses_at = self.now + self.timing.beacon_us
             addresses = tuple(self.settings.addresses()[: records.ADDRESSES_MAX])
@@ -439,13 +472,14 @@ class Relay(Sequencer):
             self._sender = msgspec.structs.replace(self._sender, addresses=addresses, limits=limits)
             self.members.own_addresses = addresses
         latest_us = max(0, self.clock_us + self.timing.max_clock_skew_us)
+        earliest_us = self.members.earliest_us(latest_us, self.time_us, self.now)
         envelope = Envelope(
             self.cluster_id,
             self._sender,
             pending.number,
             self.log.last.index,
             self.log.last.hash,
-            max(self.time_us, self.members.earliest_us(latest_us, self.time_us, self.now)),
+            max(self.time_us, earliest_us),
             latest_us,
             pending.term,
             pending.batch,
@@ -459,7 +493,9 @@ class Relay(Sequencer):
         self.emit(log_events.AppendRecord(records.encode(envelope)))
 
     def _on_appended(self, event: log_events.Appended) -> None:
-        read, self._appending = self._appending, None
+        """Finish an append. Its record must follow all that were read before it (rule 6)."""
+        read = self._appending
+        self._appending = None
         assert read is not None, "an append finished, but none had been started"
         if self._lost:
             assert self._pending is not None
@@ -472,7 +508,9 @@ class Relay(Sequencer):
             )
 
     def _on_append_failed(self, event: log_events.AppendFailed) -> None:
-        self._appending, pending = None, self._pending
+        """Schedule a resend, or give up on a large batch that keeps failing."""
+        self._appending = None
+        pending = self._pending
         if pending is None:
             return
         pending.send_at = self.now + self.timing.retry_us
@@ -486,27 +524,33 @@ class Relay(Sequencer):
             self._fence(pending)
 
     def _on_append_rejected(self, event: log_events.AppendRejected) -> None:
+        """Handle a record that the service has rejected as too large (rule 7)."""
         pending = self._pending
-        if pending is None or not pending.batch:
+        if pending is None or not pending.batch:  # This record cannot be made any smaller.
             self._on_append_failed(log_events.AppendFailed(event.problem))
             return
         self._appending = None
         self._batch_bytes_max = len(pending.batch) - event.excess_bytes
         if self._log_throttle.allows("too large", self.now):
             self.log_message(f"{self.settings.label} rejected a record: {event.problem}", "warning")
-        if pending.sends > 1:
+        if pending.sends > 1:  # An earlier copy may still reach the log.
             self._fence(pending)
             return
         self._pending = None
-        if self.serving and len(pending.commands) > 1:
+        if self.serving and len(pending.commands) > 1:  # Try again in smaller batches.
             self._queue.extendleft(reversed(pending.commands))
             self._reads += pending.reads
             return
-        self._announce_at, reason = self.now, "no_leader"
+        self._abandon(pending, event.problem)
+
+    def _abandon(self, pending: _Pending, problem: str) -> None:
+        """Fail the requests of a rejected record, and the commands that are queued after them."""
+        self._announce_at = self.now
+        reason = "no_leader"
         if len(pending.commands) == 1:
             reason = (
                 "invalid_request: The command is too large for the shared log: it needs "
-                f"{len(pending.batch)} bytes, but {event.problem}. Split the command or raise "
+                f"{len(pending.batch)} bytes, but {problem}. Split the command or raise "
                 "that limit."
             )
         self.emit(events.NotAppended(pending.commands, reason[:TEXT_CHARS_MAX]))
@@ -533,7 +577,9 @@ class Relay(Sequencer):
     # --- reading ----------------------------------------------------------------------------------
 
     def _on_connected(self, event: log_events.Connected) -> None:
-        header, label = event.header, self.settings.label
+        """Check that the log is this cluster's, or join its cluster if this server is new."""
+        header = event.header
+        label = self.settings.label
         if header is None:
             raise LogLost(
                 f"{label} no longer exists, but this server has read from it. {_RECOVERY_ADVICE}"
@@ -552,12 +598,12 @@ class Relay(Sequencer):
         if not self.cluster_id:
             self.cluster_id = header.cluster_id
             self.emit(events.Bootstrapped(header.cluster_id))
-        if not self.commit:
+        if not self.commit:  # A restored log starts from a snapshot, and a new one from its header.
             self.needs_snapshot = header.restored
             if not header.restored:
                 self._add(header.first_entry())
         self._on_warnings(event.warnings)
-        self._snapshot = event.snapshot
+        self._snapshots.latest = event.snapshot
         self._connected = not self.needs_snapshot
         if self._pending is not None and not self._lost:
             self._pending.send_at = self.now
@@ -574,11 +620,13 @@ class Relay(Sequencer):
 
     def _on_disconnected(self, event: log_events.Disconnected) -> None:
         if event.unusable is not None:
-            self._failed_snapshot = event.unusable
-        self._connected = self.needs_snapshot = False
+            self._snapshots.unusable = event.unusable
+        self._connected = False
+        self.needs_snapshot = False
         self._on_problem(event.problem)
 
     def _on_records(self, event: log_events.RecordsRead) -> None:
+        """Process new records in order, and check that a reread record is unchanged (rule 6)."""
         for record in event.records:
             ahead = record.number - self.last_record
             if self._lost:
@@ -587,7 +635,9 @@ class Relay(Sequencer):
                 self.log_message(
                     f"a snapshot is needed, because the log now starts at record {record.number}"
                 )
-                self.needs_snapshot, self._connected, self._working_since = True, False, None
+                self.needs_snapshot = True
+                self._connected = False
+                self._working_since = None
                 self._announce_at = self.now
                 self._stop_serving()
                 return
@@ -597,25 +647,32 @@ class Relay(Sequencer):
                 self._on_lost(f"record {record.number} has changed since it was first read")
 
     def _on_tail(self, event: log_events.TailRead) -> None:
+        """Stop if the log's last records include another server's alarm about lost records."""
         for record in event.records:
             envelope = records.decode_envelope_untrusted(record.payload)
             if envelope is not None and envelope.lost and envelope.cluster_id == self.cluster_id:
                 self._on_alarm(envelope)
 
     def _process_record(self, record: LogRecord) -> None:
-        log, term = self.log, self.term
+        """Add the log's next record as an entry, unless it shows that records were lost."""
+        log = self.log
+        term = self.term
         envelope = records.decode_envelope_untrusted(record.payload)
         if envelope is None or envelope.cluster_id != self.cluster_id:
             if self._log_throttle.allows("foreign", self.now):
                 self.log_message(
                     f"skipping record {record.number}, which this cluster did not write", "warning"
                 )
+            # An empty entry keeps the numbers of records and entries in step.
             self._add(records.entry_of(record, None, log.last, log.last_time_us, term))
             return
-        sender, own = envelope.sender, log.position(envelope.read_index)
+        sender = envelope.sender
+        own_position = log.position(envelope.read_index)
         if envelope.lost:
             self._on_alarm(envelope)
-        if envelope.read_index > log.last_index or (own and own.hash != envelope.read_hash):
+        # Rule 6: the sender must have read the same entries as this relay.
+        has_other_entry = own_position and own_position.hash != envelope.read_hash
+        if envelope.read_index > log.last_index or has_other_entry:
             self._on_lost(
                 f"entry {envelope.read_index} is missing, although server {sender.name} read it "
                 "earlier"
@@ -626,13 +683,20 @@ class Relay(Sequencer):
         if sender.boot == self._sender.boot:
             self._check_clock(record, envelope)
             self._on_own_record(envelope, entry.index)
-            return
-        if self._is_catching_up(envelope):
-            self._peer_lags_until_us = entry.time_us + self.members.silence_us
-        if entry.ballot.term > term:
+        else:
+            self._on_peer_record(envelope, entry, term)
+
+    def _on_peer_record(self, envelope: Envelope, entry: Entry, term_before: int) -> None:
+        """Handle the record of another process, which has just become `entry`."""
+        if self._is_catching_up(envelope):  # Rule 8.
+            self._snapshots.peer_lags_until_us = entry.time_us + self.members.silence_us
+        if entry.ballot.term > term_before:
+            # Rule 2: no command may be accepted in the new term until this entry is applied.
             self._serve_from = entry.index
             self._stop_serving()
-        if sender.node != self.self_id and self.members.observe(envelope, entry.time_us, self.now):
+        if envelope.sender.node == self.self_id:
+            return  # An earlier run of this server wrote the record.
+        if self.members.observe(envelope, entry.time_us, self.now):
             # A new peer does not know this server yet, so announce it soon.
             self._announce_at = min(self._announce_at, self.now + self.timing.retry_us)
             self.emit(events.MembersChanged())
@@ -648,48 +712,56 @@ class Relay(Sequencer):
         return envelope.read_index < trimmed_to
 
     def _check_clock(self, record: LogRecord, envelope: Envelope) -> None:
+        """Log an error unless the service stamped our record between its sending and now."""
         skew_us = self.timing.max_clock_skew_us
-        possible = envelope.latest_us - 2 * skew_us <= record.time_us <= self.clock_us + skew_us
-        if not possible and self._log_throttle.allows("clock", self.now):
+        sent_us = envelope.latest_us - skew_us
+        is_plausible = sent_us - skew_us <= record.time_us <= self.clock_us + skew_us
+        if not is_plausible and self._log_throttle.allows("clock", self.now):
             self.log_message(
                 "this server's clock differs from the log service's; synchronize both with NTP",
                 "error",
             )
 
     def _on_own_record(self, envelope: Envelope, index: int) -> None:
+        """Finish the pending record, whose arrival also proves that the log works."""
         pending = self._pending
         if pending is None or pending.number != envelope.number:
             return  # This is a duplicate.
-        self._pending, self.problem, self.signed_off = None, "", envelope.stops
+        self._pending = None
+        self.problem = ""
+        self.signed_off = envelope.stops
         if len(pending.batch) > _SMALL_BATCH_BYTES:
             self._large_batch_failed = False
         if pending.batch or self._working_since is None:
-            self._serve_from = index
+            self._serve_from = index  # Rule 3.
         if self._working_since is None:
             self._working_since = self.now
         if pending.reads:
-            self.emit(events.ReadReady(pending.reads, index))
+            self.emit(events.ReadReady(pending.reads, index))  # Rule 4.
 
     def _add(self, entry: Entry) -> None:
         self.log.append(entry)
         self.log_time.observe(entry.time_us, self.now)
         self.record(EntryRecord(entry))
         self.commit = entry.index
-        self._bytes_since_snapshot += len(entry.payload)
+        self._snapshots.payload_bytes += len(entry.payload)
 
     def _on_lost(self, evidence: str) -> None:
         """Handle a log that has lost records: append a warning for the other servers, then stop.
 
         The other servers may be unable to detect the loss themselves.
         """
-        self._lost, self.problem = evidence, f"the log has lost records: {evidence}"
+        self._lost = evidence
+        self.problem = f"the log has lost records: {evidence}"
         self.log_message(f"{self.problem}; notifying the other servers, then stopping", "error")
         self._working_since = None
         self._stop_serving()
         self._pending = self._next_record()
 
     def _on_alarm(self, envelope: Envelope) -> NoReturn:
-        self._lost = self._lost or f"{envelope.sender.name} reported that {envelope.lost}"
+        """Stop, because a server has reported that the log has lost records (rule 6)."""
+        if not self._lost:
+            self._lost = f"{envelope.sender.name} reported that {envelope.lost}"
         raise self._lost_error()
 
     def _lost_error(self) -> LogLost:
@@ -705,6 +777,7 @@ class Relay(Sequencer):
         self._commit_durable()
 
     def _commit_durable(self) -> None:
+        """Release the entries that are in this server's journal for applying (rule 5)."""
         if self.durability.durable_index > self.commit_emitted:
             self.commit_emitted = self.durability.durable_index
             self.emit(events.Committed(self.commit_emitted))
@@ -738,39 +811,20 @@ class Relay(Sequencer):
     @property
     def must_hold_log(self) -> bool:
         """Whether a new snapshot must wait for a relay that is catching up (rule 8)."""
-        if self.time_us >= self._peer_lags_until_us:
-            return False
-        grown_bytes = self._bytes_since_snapshot + self._entries_since_snapshot * _RECORD_BYTES
-        return grown_bytes < self.limits.log_hold_bytes
-
-    @property
-    def _entries_since_snapshot(self) -> int:
-        if self._snapshot is None:
-            return self.applied
-        return self.applied - self._snapshot.position.index
+        return self._snapshots.must_hold_log(self.applied, self.time_us)
 
     def _is_snapshot_due(self) -> bool:
-        """Return whether this server should save a snapshot.
-
-        The running server with the lowest id normally saves snapshots. The server with the next id
-        waits twice as long, and so on.
-        """
-        if self._saving or not self.serving or self.is_suspect or self.must_hold_log:
+        """Return whether this server should save a snapshot. Only a healthy server may."""
+        if self._snapshots.is_saving or not self.serving or self.is_suspect or self.must_hold_log:
             return False
-        rank = 1 + sum(each.node < self.self_id for each in self.members.alive(self.time_us))
-        limits, last = self.limits, self._snapshot
-        entries = self._entries_since_snapshot // rank
-        grown = self._bytes_since_snapshot // rank + entries * _RECORD_BYTES
-        if last is not None and 100 * grown < limits.log_growth_percent * last.size_bytes:
-            return False
-        return entries >= 2 * limits.log_keep_entries or grown >= 2 * limits.log_keep_bytes
+        lower_ids = [peer for peer in self.members.alive(self.time_us) if peer.node < self.self_id]
+        return self._snapshots.has_grown_enough(self.applied, rank=1 + len(lower_ids))
 
     def _on_saved(self, event: log_events.SnapshotSaved) -> None:
-        self._saving = False
+        self._snapshots.end_saving(event.head)
         if event.head is None:
             self.log_message(f"cannot save a snapshot, will retry: {event.problem}", "warning")
         else:
-            self._snapshot = event.head
             self.log_message(f"the log has a snapshot at entry {event.head.position.index}")
 
     # --- requests that apply only to the built-in log ---------------------------------------------

@@ -14,7 +14,9 @@ from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.api import SharedLog, ValueTooLarge
 
-_NAME = re.compile(r"snapshot-([0-9a-f]{16})-(\d{20})-[0-9a-f]{32}-(head|\d+)")
+_NAME = re.compile(
+    r"snapshot-(?P<cluster>[0-9a-f]{16})-(?P<index>\d{20})-[0-9a-f]{32}-(?P<part>head|\d+)"
+)
 _decode_head = msgspec.msgpack.Decoder(SnapshotHead).decode
 
 
@@ -44,13 +46,15 @@ class Upload:
 
     async def put_chunk(self) -> None:
         """Write the next chunk, or reduce the chunk size if the service rejects it as too large."""
-        name, data = chunk_name(self.head, self._offset), self._read(self._offset, self._size)
+        name = chunk_name(self.head, self._offset)
+        data = self._read(self._offset, self._size)
         try:
             await self._log.put(name, data)
         except ValueTooLarge as error:
             if not 0 < error.bytes_max < len(data):
                 raise
-            self._size, self._has_shrunk = error.bytes_max, True
+            self._size = error.bytes_max
+            self._has_shrunk = True
             return
         if self._has_shrunk:  # An earlier attempt may have stored a chunk of another size.
             data = await self._log.get(name) or data
@@ -63,7 +67,8 @@ class Upload:
 
         If the log service has lost a chunk, delete the rest of the snapshot and return False.
         """
-        log, name = self._log, chunk_name(self.head, "head")
+        log = self._log
+        name = chunk_name(self.head, "head")
         if await _has_all(log, self._chunks):
             await log.put(name, msgspec.msgpack.encode(self.head))
             if await _has_all(log, [name, *self._chunks]):
@@ -86,11 +91,15 @@ async def _has_all(log: SharedLog, names: list[str]) -> bool:
 
 
 async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:
-    found = await _blobs(log)
-    heads = [each[0] for each in found if each[3] == "head" and int(each[1], 16) == cluster_id]
+    """Return the head of a cluster's newest complete snapshot, or None if there is none."""
+    heads = [
+        blob.string
+        for blob in await _blobs(log)
+        if blob["part"] == "head" and int(blob["cluster"], 16) == cluster_id
+    ]
     if not heads:
         return None
-    data = await log.get(max(heads))
+    data = await log.get(max(heads))  # The names sort by index, which is padded with zeros.
     if data is None:
         raise LogUnavailable("the log's snapshot is being replaced")
     try:
@@ -101,10 +110,11 @@ async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:
 
 async def remove_earlier(log: SharedLog, head: SnapshotHead) -> None:
     """Remove all snapshots older than `head`, including incomplete ones."""
-    for found in await _blobs(log):
-        if int(found[2]) < head.position.index:
-            await log.delete(found[0])
+    for blob in await _blobs(log):
+        if int(blob["index"]) < head.position.index:
+            await log.delete(blob.string)
 
 
 async def _blobs(log: SharedLog) -> Iterator[re.Match[str]]:
+    """Return the parsed names of the log's blobs that belong to a snapshot."""
     return filter(None, map(_NAME.fullmatch, await log.names()))
