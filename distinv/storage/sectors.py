@@ -45,9 +45,13 @@ class Sectors:
 
 
 def read_sectors(files: Files, path: Path, number: int) -> Sectors:
-    """Read the segment with this number. Raises OSError or UnknownVersionError."""
+    """Read the segment with this number, correcting single bits and blanking other damage.
+
+    Raises OSError or UnknownVersionError.
+    """
     content = _read_around_errors(files, path)
-    data = bytearray(content[: len(content) - len(content) % SECTOR_BYTES].ljust(SECTOR_BYTES))
+    whole_sectors = content[: len(content) - len(content) % SECTOR_BYTES]
+    data = bytearray(whole_sectors.ljust(SECTOR_BYTES))  # Even an empty file needs a head sector.
     lost: list[int] = []
     has_corrections = False
     try:
@@ -56,11 +60,12 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
         has_corrections = True
         expected_head = encode_file_head(number, len(content), FORMAT_VERSION)
         wrong_bits = _differing_bits(content[:SECTOR_BYTES], expected_head)
-        if wrong_bits > _STRAY_BITS:
+        is_destroyed = wrong_bits > _STRAY_BITS
+        if is_destroyed:
             lost.append(0)  # The damage may extend over the first writes, as zeros.
         # One flipped bit can explain a wrong size, but only a blank end rules out a cut.
         is_flip = wrong_bits == 1 and not any(content[-SECTOR_BYTES:])
-        if lost or (stated_size(content) > len(content) and not is_flip):
+        if is_destroyed or (stated_size(content) > len(content) and not is_flip):
             data += _UNREADABLE * SECTOR_BYTES  # The file may have lost its end.
     last_written = 0
     sector = next_written(data, 1)
@@ -70,7 +75,8 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
         restored = restore_sector(found)
         data[place] = restored or _BLANK
         if restored is not None:
-            has_corrections = has_corrections or restored != found
+            if restored != found:
+                has_corrections = True
             last_written = sector
         elif sector <= last_written + NEARBY_SECTORS and not is_nearly_blank(found):
             lost.append(sector)
@@ -89,7 +95,7 @@ def _read_around_errors(files: Files, path: Path) -> bytes:
     try:
         size_bytes = os.fstat(descriptor).st_size
         offsets = range(0, size_bytes, _BLOCK_BYTES)
-        return b"".join(_read_block(files, descriptor, each) for each in offsets)[:size_bytes]
+        return b"".join(_read_block(files, descriptor, offset) for offset in offsets)[:size_bytes]
     finally:
         files.close(descriptor)
 

@@ -39,8 +39,22 @@ class Tail:
 
 def read_tail(directory: Path, after: Position) -> Tail:
     """Return the readable entries that follow `after` in the journal in `directory`."""
+    fragments, failure = _read_back_to(directory, after)
+    log = _Log(after)
+    for fragment in fragments:
+        log.add(fragment)
+    problem = failure or log.doubt
+    if problem is None and log.end > log.last.index:
+        problem = CorruptLog(f"{directory} lacks entry {log.last.index + 1}")
+    return Tail(tuple(log.entries), log.node, problem, log.cluster_name, log.end, log.differs)
+
+
+def _read_back_to(directory: Path, after: Position) -> tuple[list[Fragment], Exception | None]:
+    """Return the fragments that can hold entries after `after`, and any error that ended reading.
+
+    A missing segment appears as a damaged fragment.
+    """
     fragments: list[Fragment] = []
-    failure: Exception | None = None
     try:
         # Read the newest segment first: once a segment is in use, earlier ones no longer change.
         numbers = segment_numbers(Files(), directory)
@@ -52,19 +66,15 @@ def read_tail(directory: Path, after: Position) -> Tail:
                 break
             # Compaction removes the oldest segments, and never the only one with records.
             was_compacted = number == numbers[0] and bool(fragments)
-            if number > 1 and number - 1 not in numbers and not was_compacted:
+            lacks_predecessor = number > 1 and number - 1 not in numbers
+            if lacks_predecessor and not was_compacted:
                 fragments.insert(0, Fragment(segment_path(directory, number - 1), is_damaged=True))
     except OSError as error:
-        failure = error
+        return fragments, error
     except UnknownVersionError as error:
-        failure = StorageError(f"{path} has the unknown format {error.version}; upgrade distinv")
-    log = _Log(after)
-    for fragment in fragments:
-        log.add(fragment)
-    problem = failure or log.doubt
-    if problem is None and log.end > log.last.index:
-        problem = CorruptLog(f"{directory} lacks entry {log.last.index + 1}")
-    return Tail(tuple(log.entries), log.node, problem, log.cluster_name, log.end, log.differs)
+        message = f"{path} has the unknown format {error.version}; upgrade distinv"
+        return fragments, StorageError(message)
+    return fragments, None
 
 
 def _reaches_back_to(after: Position, segment: list[Fragment]) -> bool:

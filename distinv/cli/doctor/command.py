@@ -64,12 +64,13 @@ def _run(options: argparse.Namespace) -> int:
     finally:
         for log, level in zip(logs, levels):
             log.setLevel(level)
-    value = {"findings": [{"good": each.good, "text": each.text} for each in findings]}
-    show_lines(options, value, *[f"{each.mark}  {each.text}" for each in findings])
-    return DONE if all(each.good for each in findings) else REJECTED
+    value = {"findings": [{"good": finding.good, "text": finding.text} for finding in findings]}
+    show_lines(options, value, *[f"{finding.mark}  {finding.text}" for finding in findings])
+    return DONE if all(finding.good for finding in findings) else REJECTED
 
 
 async def _examine(options: argparse.Namespace, client: InventoryClient) -> list[Finding]:
+    """Listen for beacons while asking the servers for their status, and then run all checks."""
     import anyio
     from attrs import evolve
 
@@ -78,7 +79,8 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     from distinv.cli.doctor.this_machine import check_machine, names_not_found
     from distinv.cli.doctor.transport_checks import check_transports, working_transport
 
-    config, key = config_of(options), secret_of(options)
+    config = config_of(options)
+    key = secret_of(options)
     listener = BeaconListener(config, key, options.discovery, options.cluster)
     async with anyio.create_task_group() as group:
         if options.servers is None:
@@ -91,6 +93,7 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
         group.cancel_scope.cancel()
     seen = await _observations(options, client, listener)
     if not replies and not seen.notices and seen.given:
+        # Nothing explains the silence of the given servers, so they may use the other transport.
         seen = evolve(seen, working_transport=await working_transport(options, seen.given))
     paths = await check_transports(options, client.servers, replies)
     here = check_machine(listener.config.network.port, local_only=seen.local_only)
@@ -111,7 +114,7 @@ async def _check_commits(
     if not any(reply.leader for reply in replies):
         return []
     try:
-        return [] if await client.check_commits(timeout=timeout) else [note(NOT_CHECKED)]
+        was_tested = await client.check_commits(timeout=timeout)
     except Unavailable as error:
         return [
             bad(
@@ -122,6 +125,7 @@ async def _check_commits(
         ]
     except DistinvError as error:
         return [bad(f"cannot check commits: {error}")]
+    return [] if was_tested else [note(NOT_CHECKED)]
 
 
 async def _poll_status(client: InventoryClient, seconds: float) -> list[StatusReply]:
@@ -145,13 +149,18 @@ async def _poll_status(client: InventoryClient, seconds: float) -> list[StatusRe
 async def _observations(
     options: argparse.Namespace, client: InventoryClient, listener: BeaconListener
 ) -> Observations:
+    """Collect what the listener and the client have seen, apart from status replies."""
     from distinv.cli.doctor.beacon_listener import Observations, probe_with_options
     from distinv.transport.addresses import parse_addresses
 
     network = listener.config.network
     given = parse_addresses(servers_of(options) or (), network)
-    notices = {(each.kind, each.address): each for each in (*listener.notices, *client.warnings)}
-    tried = options.transport or ("udp" if client_transport_of(options) else "udp or tcp")
+    notices = {
+        (notice.kind, notice.address): notice for notice in (*listener.notices, *client.warnings)
+    }
+    tried = options.transport
+    if not tried:
+        tried = "udp" if client_transport_of(options) else "udp or tcp"
     return Observations(
         servers=listener.servers,
         notices=tuple(notices.values()),

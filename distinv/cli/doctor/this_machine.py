@@ -24,20 +24,23 @@ def check_machine(port: int, *, local_only: bool) -> list[Finding]:
 
     `port` is the port that servers use. With `local_only`, a missing network is not reported.
     """
-    no_address = "" if local_only else reachability_problem("0.0.0.0")
-    found = [bad(no_address)] if no_address else []
-    for host, at in _bound_sockets():
+    found = []
+    if not local_only:
+        no_network = reachability_problem("0.0.0.0")
+        if no_network:
+            found.append(bad(no_network))
+    for host, bound_port in _bound_sockets():
         address = ip_address(host)
-        if int(address) and not address.is_multicast and _is_lost(host):
-            finding = bad if at == port else note
-            found.append(
-                finding(
-                    f"a program is bound to {format_address((host, at))}/udp, but this machine no "
-                    "longer has that address, so the program is unreachable. If the program is a "
-                    "distinv server, give the machine a static address or start the server "
-                    "without --bind"
-                )
-            )
+        is_wildcard = int(address) == 0
+        if is_wildcard or address.is_multicast or not _is_lost(host):
+            continue
+        text = (
+            f"a program is bound to {format_address((host, bound_port))}/udp, but this machine no "
+            "longer has that address, so the program is unreachable. If the program is a "
+            "distinv server, give the machine a static address or start the server without --bind"
+        )
+        # A socket on another port probably belongs to an unrelated program.
+        found.append(bad(text) if bound_port == port else note(text))
     return found
 
 
@@ -53,12 +56,14 @@ async def names_not_found(servers: Sequence[Address]) -> list[Finding]:
 
 
 def _is_lost(host: str) -> bool:
+    """Return whether this machine no longer has an address."""
     if is_link_local(host):  # The list of sockets omits the zone, which a trial bind would need.
-        return all(each.host != host for each in ipv6_interfaces())
+        return all(interface.host != host for interface in ipv6_interfaces())
     return bool(reachability_problem(host))
 
 
 def _bound_sockets() -> Sequence[Address]:
+    """Return the local addresses of all UDP sockets, or none where /proc does not list them."""
     found: dict[Address, None] = {}
     for table in (SOCKETS, SOCKETS.with_name(f"{SOCKETS.name}6")):
         try:
@@ -67,7 +72,8 @@ def _bound_sockets() -> Sequence[Address]:
             continue
         for line in lines:
             digits, _, port = line.split()[1].partition(":")
-            words = [int(digits[at : at + 8], 16) for at in range(0, len(digits), 8)]
+            # The address is written as 32-bit words in hex, in the byte order of this machine.
+            words = [int(digits[start : start + 8], 16) for start in range(0, len(digits), 8)]
             host = ip_address(struct.pack(f"={len(words)}I", *words))
             found[canonical_host(str(host)), int(port, 16)] = None
     return tuple(sorted(found))
