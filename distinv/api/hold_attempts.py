@@ -43,6 +43,7 @@ T = TypeVar("T")
 OPEN_ATTEMPTS: list[HoldAttempt] = []
 """The open blocks with a key, in all threads."""
 _enclosing: ContextVar[tuple[HoldAttempt, ...]] = ContextVar("holds", default=())
+"""The blocks with a key that the current thread or task has entered."""
 
 
 @define(eq=False)
@@ -55,117 +56,191 @@ class HoldAttempt:
     has_rival: bool = False
     """Whether another attempt uses this client, so that a commit could be from either."""
     committed_first: bool = False
+    """Whether a commit by this attempt found the reservation still held."""
     commits: int = 0
+    """Number of this attempt's commits that are known to have been applied."""
     commits_in_doubt: int = 0
+    """Number of this attempt's commits that are in flight, or whose outcome is unknown."""
 
     @contextmanager
     def observing(self) -> Iterator[None]:
         """Observe the commits that the client sends while the block is open."""
-        if self.key is not None:
-            OPEN_ATTEMPTS.append(self)
-            _enclosing.set((self, *[each for each in _enclosing.get() if each in OPEN_ATTEMPTS]))
-            for other in _attempts(self.backend, {self.reservation.id}):
-                if other is not self:
-                    self.has_rival = other.has_rival = True
+        if self.key is None:  # No other attempt can get the same reservation.
+            yield
+            return
+        OPEN_ATTEMPTS.append(self)
+        still_open = [outer for outer in _enclosing.get() if outer in OPEN_ATTEMPTS]
+        _enclosing.set((self, *still_open))
+        for other in _attempts(self.backend, {self.reservation.id}):
+            if other is not self:
+                self.has_rival = True
+                other.has_rival = True
         try:
             yield
         finally:
-            if self.key is not None:
-                OPEN_ATTEMPTS.remove(self)
+            OPEN_ATTEMPTS.remove(self)
 
     async def join(self, timeout: Timeout) -> Reservation:
         """Announce a retry to earlier attempts, and return the reservation if it is still open."""
-        found = self.reservation
-        if found.state not in ("held", "committed"):
-            raise closed_error(found)
-        if not found.replayed:
-            if found.state == "committed":  # The caller passed `commit=True`.
-                self.committed_first, self.commits = True, 1
-            return found
+        reservation = self.reservation
+        if reservation.state not in ("held", "committed"):
+            raise closed_error(reservation)
+        if not reservation.replayed:  # This is the first attempt.
+            if reservation.state == "committed":  # The caller passed `commit=True`.
+                self.committed_first = True
+                self.commits = 1
+            return reservation
         with reading_replayed_result(str(self.key)):
-            try:
-                call = extend(found, ttl=1e-6, idempotency_key=self._guard)
-                if not (latest := await self.backend.send(call, timeout)).replayed:
-                    found = latest
-            except IdempotencyKeyReused:
-                raise closed_error(evolve(found, state="released")) from None
-            if found.state == "committed":
-                found = await self.backend.send(commit(found), timeout)
-        return evolve(found, replayed=True)
+            reservation = await self._use_up_guard(timeout)
+            if reservation.state == "committed":
+                # This attempt will rely on the commit, so the server must count one more.
+                reservation = await self.backend.send(commit(reservation), timeout)
+        return evolve(reservation, replayed=True)
+
+    async def _use_up_guard(self, timeout: Timeout) -> Reservation:
+        """Use the guard key for a harmless command, so that no release can use it afterward.
+
+        Return the latest known state of the reservation. Raises ReservationClosed if the first
+        attempt has already released it under that key.
+        """
+        try:
+            harmless = extend(self.reservation, ttl=1e-6, idempotency_key=self._guard)
+            latest = await self.backend.send(harmless, timeout)
+        except IdempotencyKeyReused:
+            raise closed_error(evolve(self.reservation, state="released")) from None
+        return self.reservation if latest.replayed else latest
 
     async def undo(self, release: Callable[..., Awaitable[object]]) -> None:
         """Release the reservation, unless another attempt may rely on its commit."""
-        found = self.reservation
+        reservation = self.reservation
         if self.key is None:
-            await release(found)
+            await release(reservation)
             return
-        is_alone = not (found.replayed or self.has_rival)
+        is_alone = not reservation.replayed and not self.has_rival
+        # A commit in doubt may not have been applied, and then its place in the count could hide
+        # another attempt's commit. Only the first attempt may claim it, and only under the guard.
         in_doubt = self.commits_in_doubt if is_alone else 0
-        token = own_commits.set((found.id, self.commits + in_doubt))
+        guard = self._guard if in_doubt else None
+        token = own_commits.set((reservation.id, self.commits + in_doubt))
         try:
-            await release(found, if_held=True, idempotency_key=self._guard if in_doubt else None)
-        except VersionMismatch:
-            is_own, query = self.committed_first or in_doubt, get_reservation(found)
-            if is_alone and (is_own or (await self.backend.query(query)).state == "held"):
-                await release(found, idempotency_key=self._guard)
+            await release(reservation, if_held=True, idempotency_key=guard)
+        except VersionMismatch:  # Servers do not count commits before protocol 4.
+            if is_alone and await self._has_no_foreign_commit(in_doubt):
+                await release(reservation, idempotency_key=self._guard)
         finally:
             own_commits.reset(token)
 
-    def is_caller(self) -> bool:
-        """Return whether the current commit counts as one by this attempt.
+    async def _has_no_foreign_commit(self, in_doubt: int) -> bool:
+        """Return whether the reservation is still held, or was committed by this attempt."""
+        if self.committed_first or in_doubt:
+            return True
+        current = await self.backend.query(get_reservation(self.reservation))
+        return current.state == "held"
 
-        The first attempt may leave its first commit to another thread.
+    def is_caller(self) -> bool:
+        """Return whether the commit that is being sent counts as one by this attempt.
+
+        The first attempt may leave its first commit to another thread. Any other commit counts only
+        if it is sent from within the block.
         """
-        is_repeated = self.reservation.replayed or self.commits or self.commits_in_doubt
-        return not self.has_rival and (not is_repeated or self in _enclosing.get())
+        if self.has_rival:
+            return False
+        has_sent_commit = self.commits or self.commits_in_doubt
+        if not self.reservation.replayed and not has_sent_commit:
+            return True
+        return self in _enclosing.get()
 
     @property
     def _guard(self) -> str:
+        """The idempotency key for which the first attempt's release and all retries compete."""
         return f"distinv-hold/{self.reservation.id}/retried"
 
 
 async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send a command, and tell the open blocks what it did to their reservations."""
-    kinds = {each.kind for each in call.operations}
+    kinds = {operation.kind for operation in call.operations}
     if kinds.isdisjoint((Kind.RESERVE, Kind.COMMIT)):
         return await backend.send(call, timeout)
-    ids = [each.reservation for each in call.operations if isinstance(each, Commit)]
-    callers = [each for number in ids for each in _attempts(backend, {number}) if each.is_caller()]
+    committed_ids = [op.reservation for op in call.operations if isinstance(op, Commit)]
+    callers = _callers(backend, committed_ids)
+
     for attempt in callers:
         attempt.commits_in_doubt += 1
     try:
         value, accepted = await backend.send(with_outcome(call), timeout)
-    except (Refused, Unavailable):
+    except (Refused, Unavailable):  # Only these errors prove that the command was not applied.
         for attempt in callers:
             attempt.commits_in_doubt -= 1
         raise
     if accepted.replayed and Kind.RESERVE in kinds:
-        for attempt in _attempts(backend, {row.id for row in accepted.reservations}):
-            attempt.has_rival = True
+        _note_rival(backend, accepted)
     for attempt in callers:
         attempt.commits_in_doubt -= 1
         attempt.commits += 1
-        attempt.committed_first |= _was_held(attempt.reservation.id, call, accepted)
-    # A replay succeeds even after a release, so ask again before the block takes a payment.
-    for attempt in _attempts(backend, set(ids)) if accepted.replayed else ():
-        try:
-            with reading_replayed_result(call.idempotency_key):
-                await backend.send(extend(attempt.reservation), timeout)
-        except ReservationClosed as error:
-            if error.state != "fulfilled":
-                raise
+        if _was_held(attempt.reservation.id, call, accepted):
+            attempt.committed_first = True
+
+    if accepted.replayed:
+        for attempt in _attempts(backend, set(committed_ids)):
+            await _check_not_released(attempt, call.idempotency_key, timeout)
     return value
 
 
-def _attempts(backend: Backend, ids: set[int]) -> list[HoldAttempt]:
+def _attempts(backend: Backend, reservation_ids: set[int]) -> list[HoldAttempt]:
+    """Return the open blocks that hold one of these reservations through `backend`."""
     attempts = OPEN_ATTEMPTS.copy()  # Other threads change the list.
-    return [each for each in attempts if each.backend is backend and each.reservation.id in ids]
+    return [
+        attempt
+        for attempt in attempts
+        if attempt.backend is backend and attempt.reservation.id in reservation_ids
+    ]
 
 
-def _was_held(number: int, call: Call[object], accepted: Accepted) -> bool:
+def _callers(backend: Backend, committed_ids: list[int]) -> list[HoldAttempt]:
+    """Return the attempt that sends each commit of a command, where that is known.
+
+    An attempt is listed once for each of its commits, because the server counts them all.
+    """
+    callers = []
+    for reservation_id in committed_ids:
+        for attempt in _attempts(backend, {reservation_id}):
+            if attempt.is_caller():
+                callers.append(attempt)
+    return callers
+
+
+def _note_rival(backend: Backend, replayed: Accepted) -> None:
+    """Record that a repeated `reserve` has given the reservation of an open block to other code."""
+    for attempt in _attempts(backend, {row.id for row in replayed.reservations}):
+        attempt.has_rival = True
+
+
+async def _check_not_released(attempt: HoldAttempt, key: str | None, timeout: Timeout) -> None:
+    """Raise ReservationClosed if a block's reservation has ended without being fulfilled.
+
+    A replayed commit succeeds even after a release, so ask again before the block takes a payment.
+    """
+    try:
+        with reading_replayed_result(key):
+            await attempt.backend.send(extend(attempt.reservation), timeout)
+    except ReservationClosed as error:
+        if error.state != "fulfilled":
+            raise
+
+
+def _was_held(reservation_id: int, call: Call[object], accepted: Accepted) -> bool:
     """Return whether a reservation was still held before a command that commits it."""
-    first = next(each for each in call.operations if getattr(each, "reservation", 0) == number)
-    row = next((each for each in accepted.reservations if each.id == number), None)
-    if accepted.replayed or row is None:
+    if accepted.replayed:
         return False
-    return row.version == accepted.seq if isinstance(first, Commit) else row.state == State.HELD
+    row = next((row for row in accepted.reservations if row.id == reservation_id), None)
+    if row is None:
+        return False
+    first_use = next(
+        operation
+        for operation in call.operations
+        if getattr(operation, "reservation", 0) == reservation_id
+    )
+    # The row is the result of the first operation that uses the reservation.
+    if isinstance(first_use, Commit):
+        return row.version == accepted.seq  # A commit changes the version only if it was held.
+    return row.state == State.HELD

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypeVar
 from attrs import evolve
 
 from distinv.api import query_builders
-from distinv.api.query_builders import PreparedQuery
+from distinv.api.query_builders import PreparedQuery, ReadOptions
 from distinv.inventory.protocol.queries import LedgerQuery, ReservationsQuery
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Count, Cursor, Page
@@ -27,6 +27,7 @@ T = TypeVar("T")
 QueryAfter: TypeAlias = Callable[[Cursor | None], PreparedQuery[Page[T]]]
 Ends: TypeAlias = dict[int, int]
 """The last seq or reservation id of an iteration in each partition, by `id_offset`."""
+RunQuery: TypeAlias = Callable[[PreparedQuery[Page[Any]]], Awaitable[Page[Any]]]
 
 PAGE_ROWS = LIMITS.page_rows
 
@@ -58,12 +59,17 @@ def pages(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> Asy
     page: Page[T] | None = None
     ends: Ends = {}
 
+    def query_after(cursor: Cursor | None) -> PreparedQuery[Page[T]]:
+        return build(after=cursor, limit=PAGE_ROWS)
+
     async def more() -> list[Page[T]] | None:
         nonlocal page
-        if page is not None and page.next is None:
-            return None
-        cursor = None if page is None else page.next
-        page = await backend.query_page(lambda at: build(after=at, limit=PAGE_ROWS), cursor, ends)
+        cursor = None
+        if page is not None:
+            if page.next is None:
+                return None
+            cursor = page.next
+        page = await backend.query_page(query_after, cursor, ends)
         return [page]
 
     return AsyncStream(more)
@@ -78,17 +84,21 @@ def rows(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> Asyn
         nonlocal found
         async for page in remaining:
             found += page
-            # No query returns the newest stocktake. There are few, so read them all first.
-            if found and not isinstance(found[0], Count):
+            if not found:
+                continue  # A page before the last can be empty.
+            # No query returns the newest stocktake, which would fix the end of the iteration.
+            # There are few, so read them all first.
+            if not isinstance(found[0], Count):
                 break
-        batch, found = found, []
+        batch = found
+        found = []
         return batch or None
 
     return AsyncStream(more)
 
 
 async def read_page(
-    run: Callable[[PreparedQuery[Page[Any]]], Awaitable[Page[Any]]],
+    run: RunQuery,
     prepared: PreparedQuery[Page[T]],
     ends: Ends | None,
     id_offset: int = 0,
@@ -98,23 +108,51 @@ async def read_page(
     `ends` is None outside an iteration. `id_offset` is the number that a partition adds to the ids
     of its reservations, but not to its cursors.
     """
-    page, query = await run(prepared), prepared.query
-    if ends is None or not isinstance(query, LedgerQuery | ReservationsQuery):
+    page = await run(prepared)
+    query = prepared.query
+    if ends is None:
         return page
-    cursor: Any = page.next
     if isinstance(query, LedgerQuery):
-        end = ends.setdefault(id_offset, page.as_of)
-        kept, reached = [row for row in page if row.seq <= end], cursor and cursor[0]
-    else:
+        last_seq = ends.setdefault(id_offset, page.as_of)
+        return _ledger_up_to(page, last_seq, newest_first=query.newest_first)
+    if isinstance(query, ReservationsQuery):
         if id_offset not in ends:
-            last: Any = max([row.id - id_offset for row in page], default=0)
-            if cursor is not None:
-                newest = query_builders.list_reservations(
-                    limit=1, newest_first=True, **prepared.options
-                )
-                last = (await run(newest)).next or last
-            ends[id_offset] = last
-        end = ends[id_offset]
-        kept, reached = [row for row in page if row.id - id_offset <= end], cursor
-    is_over = cursor is not None and reached > end and not query.newest_first
-    return evolve(page, items=tuple(kept), next=None if is_over else cursor)
+            ends[id_offset] = await _newest_reservation(run, prepared.options, page, id_offset)
+        last_id = ends[id_offset]
+        return _reservations_up_to(page, last_id, id_offset, newest_first=query.newest_first)
+    return page  # The other lists are not cut off.
+
+
+def _ledger_up_to(page: Page[Any], last_seq: int, *, newest_first: bool) -> Page[Any]:
+    """Drop the entries after `last_seq`, and end the iteration once it has passed that seq."""
+    entries = tuple(entry for entry in page if entry.seq <= last_seq)
+    cursor: Any = page.next
+    if cursor is not None and not newest_first:
+        seq_reached = cursor[0]
+        # A cursor at `last_seq` itself is not the end: that command may have more entries.
+        if seq_reached > last_seq:
+            cursor = None
+    return evolve(page, items=entries, next=cursor)
+
+
+def _reservations_up_to(
+    page: Page[Any], last_id: int, id_offset: int, *, newest_first: bool
+) -> Page[Any]:
+    """Drop the reservations after `last_id`, and end the iteration once it has passed that id."""
+    reservations = tuple(row for row in page if row.id - id_offset <= last_id)
+    cursor: Any = page.next
+    if cursor is not None and not newest_first and cursor > last_id:
+        cursor = None
+    return evolve(page, items=reservations, next=cursor)
+
+
+async def _newest_reservation(
+    run: RunQuery, options: ReadOptions, first_page: Page[Any], id_offset: int
+) -> int:
+    """Return the id, without `id_offset`, at which an iteration over reservations must end."""
+    last_on_page: int = max([row.id - id_offset for row in first_page], default=0)
+    if first_page.next is None:
+        return last_on_page  # There is no second page, so save the query.
+    newest = await run(query_builders.list_reservations(limit=1, newest_first=True, **options))
+    newest_id: Any = newest.next  # The cursor is the id of the page's only row.
+    return newest_id or last_on_page

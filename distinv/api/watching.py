@@ -7,6 +7,7 @@ writes. A *token* identifies a position in one cluster's history, and is valid o
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from attrs import evolve, frozen
 from msgspec.structs import replace
@@ -87,28 +88,51 @@ class WatchToken:
         return f"{self.cluster:x}.{self.seq}.{self.number}{parts}{checksum}"
 
     @property
-    def position(self) -> tuple[int, int]:
+    def position(self) -> HistoryPosition:
         """The position of the last row that was reported in full. The watch continues after that
         row.
         """
         if self.parts is None:
             return self.seq, self.number
-        return (self.seq, self.number - 1) if self.number else (self.seq - 1, _END)
+        if self.number:
+            return self.seq, self.number - 1
+        return self.seq - 1, _END
 
 
 def parse_token(token: str) -> WatchToken:
     """Parse a watch token, or raise InvalidRequest."""
-    place, dash, checksum = token.partition("-") if isinstance(token, str) else ("", "", "")
-    try:
-        cluster, seq, number, *more = place.split(".")
-        numbers = [int(cluster, 16), *map(int, (seq, number, *more))]
-        if len(numbers) <= 4 and all(0 <= each < _END << 1 for each in numbers):
-            return evolve(WatchToken(*numbers), checksum=int(checksum, 16) if dash else None)
-    except ValueError:
-        pass
+    if isinstance(token, str):
+        with suppress(ValueError):
+            return _parse_token(token)
     raise InvalidRequest(
         f"{token!r:.60} is not a watch token. Pass the token of a change, or a seq."
     )
+
+
+def _parse_token(token: str) -> WatchToken:
+    """Parse `CLUSTER.SEQ.NUMBER[.PARTS][-CHECKSUM]`, as `str` writes it. Raises ValueError."""
+    place, dash, checksum = token.partition("-")
+    cluster, *position = place.split(".")
+    if len(position) not in (2, 3):
+        raise ValueError("wrong number of fields")
+    numbers = [int(cluster, 16), *map(int, position)]
+    if not all(0 <= number < 1 << 63 for number in numbers):
+        raise ValueError("a field is out of range")
+    parsed = WatchToken(*numbers)
+    if dash:
+        return evolve(parsed, checksum=int(checksum, 16))
+    return parsed
+
+
+def _checked_kinds(kinds: Iterable[str] | None) -> frozenset[str] | None:
+    """Return the kinds that a watch reports, or None for all. Raises InvalidRequest."""
+    if kinds is None:
+        return None
+    names = frozenset([kinds] if isinstance(kinds, str) else kinds)
+    for kind in sorted(names):
+        if kind not in KINDS:
+            raise InvalidRequest(f"Unknown kind {kind!r:.60}. Choose from {', '.join(KINDS)}.")
+    return names
 
 
 class Watch:
@@ -127,18 +151,14 @@ class Watch:
             check_location(location)
         self._prefix = text(prefix)
         self._location = location
-        names = [kinds] if isinstance(kinds, str) else kinds
-        self._kinds = None if names is None else frozenset(names)
-        for kind in sorted(self._kinds or ()):
-            if kind not in KINDS:
-                raise InvalidRequest(f"Unknown kind {kind!r:.60}. Choose from {', '.join(KINDS)}.")
+        self._kinds = _checked_kinds(kinds)
         self._cluster = 0
         """Cluster id, from the token or the first response. It stays 0 for a standalone store."""
         self._token: WatchToken | None = None
         self.answered = False
         """Whether the first response has arrived. Only later queries may wait for changes."""
         if isinstance(after, int) and not isinstance(after, bool) and 0 <= after < _END:
-            self._token = WatchToken(0, after, 0)
+            self._token = WatchToken(cluster=0, seq=after, number=0)
         elif after is not None:
             self._token = parse_token(str(after))
             self._cluster = self._token.cluster
@@ -171,27 +191,30 @@ class Watch:
         """Yield every change in a response, with its position and effects. Unlike `read`, this
         applies no filters.
         """
-        first, self.answered = not self.answered, True
+        is_first = not self.answered
+        self.answered = True
         before = self._token
         if not self._cluster:
             self._cluster = answer.cluster
-        if before is not None:
-            self._check(before, answer, first=first)
-            if first and before.seq > answer.seq:
-                raise InvalidRequest(
-                    f"Seq {before.seq} does not exist yet. The latest seq is {answer.seq}."
-                )
-            for row in answer.rows:
-                same = (row.seq, row.number) == (before.seq, before.number)
-                known = before.parts or 0 if same else 0
-                for change, effects in changes_of(self._cluster, row, known):
-                    yield (row.seq, row.number), change, effects
         end = WatchToken(answer.cluster, *answer.end, checksum=answer.end_checksum)
-        if (
-            before is None
-            or end.position > before.position
-            or (before.parts is None and end.checksum is not None)
-        ):
+        if before is None:  # The watch starts from now, so this response only sets its position.
+            self._token = end
+            return
+
+        self._check(before, answer, is_first=is_first)
+        for row in answer.rows:
+            position = row.seq, row.number
+            already_reported = 0
+            if position == (before.seq, before.number) and before.parts is not None:
+                already_reported = before.parts
+            for change, effects in changes_of(self._cluster, row, already_reported):
+                yield position, change, effects
+
+        # A server that lags must not move the watch back. A server that has reached the position
+        # supplies its checksum, which a watch that started from a seq does not have yet.
+        has_advanced = end.position > before.position
+        confirms_position = before.parts is None and end.checksum is not None
+        if has_advanced or confirms_position:
             self._token = end
 
     def skip(self, answer: History) -> None:
@@ -204,55 +227,68 @@ class Watch:
         assert self._token is not None
         return self._token
 
-    def _check(self, before: WatchToken, answer: History, *, first: bool) -> None:
-        oldest = str(WatchToken(answer.cluster, min(answer.oldest, answer.seq), 0))
+    def _check(self, before: WatchToken, answer: History, *, is_first: bool) -> None:
+        """Raise an error if a response does not continue the history at `before`."""
+        problem = self._why_cannot_resume(before, answer, is_first=is_first)
+        if problem is not None:
+            oldest = WatchToken(answer.cluster, min(answer.oldest, answer.seq), 0)
+            raise WatchCompacted(
+                f"{problem} Read the stock again, and watch from the seq at which it was read.",
+                oldest_token=str(oldest),
+                seq=answer.seq,
+            )
+        # Only the first response is linearizable. A later one may come from a server that lags.
+        if is_first and before.seq > answer.seq:
+            raise InvalidRequest(
+                f"Seq {before.seq} does not exist yet. The latest seq is {answer.seq}."
+            )
+
+    def _why_cannot_resume(
+        self, before: WatchToken, answer: History, *, is_first: bool
+    ) -> str | None:
+        """Return why the server does not have the history that follows `before`, or None."""
         # A server reports 0 until it knows its cluster id.
         if answer.cluster not in (0, self._cluster):
-            raise WatchCompacted(
-                "The watch began in another cluster, or before this cluster was recovered. Read "
-                "the stock again, and watch from the seq at which it was read.",
-                oldest_token=oldest,
-                seq=answer.seq,
-            )
+            return "The watch began in another cluster, or before this cluster was recovered."
         if answer.archived_to:
-            raise WatchCompacted(
-                f"The history up to seq {answer.archived_to} has been archived. Read the stock "
-                "again, and watch from the seq at which it was read.",
-                oldest_token=oldest,
-                seq=answer.seq,
-            )
-        if answer.lost or _has_diverged(before, answer, linearizable=first):
-            raise WatchCompacted(
-                f"The history up to seq {before.seq} has been replaced by a restore. Read the "
-                "stock again, and watch from the seq at which it was read.",
-                oldest_token=oldest,
-                seq=answer.seq,
-            )
+            return f"The history up to seq {answer.archived_to} has been archived."
+        if answer.lost or _has_diverged(before, answer, linearizable=is_first):
+            return f"The history up to seq {before.seq} has been replaced by a restore."
         if before.seq < answer.oldest:
-            raise WatchCompacted(
-                f"The watch is {answer.seq - before.seq} commands behind. Read the stock again, "
-                "and watch from the seq at which it was read.",
-                oldest_token=oldest,
-                seq=answer.seq,
-            )
+            return f"The watch is {answer.seq - before.seq} commands behind."
+        return None
 
     def filtered(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
         """Return the parts of a change that match the filters, or None if nothing matches."""
-        if self._kinds is not None and not (
-            change.kind in self._kinds or {KIND_NAMES[each.kind] for each in effects} & self._kinds
-        ):
+        of_kinds = self._filter_by_kind(change, effects)
+        if of_kinds is None:
             return None
-        if self._kinds is not None and change.kind not in self._kinds:
-            change = evolve(
-                change, entries=tuple(e for e in change.entries if e.kind in self._kinds)
-            )
+        return self._filter_by_level(of_kinds, effects)
+
+    def _filter_by_kind(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
+        """Apply the `kinds` filter.
+
+        A change of another kind still matches if it contains a wanted effect, as an `execute` can.
+        It then keeps only the ledger entries of the wanted kinds.
+        """
+        wanted = self._kinds
+        if wanted is None or change.kind in wanted:
+            return change
+        if wanted.isdisjoint(KIND_NAMES[effect.kind] for effect in effects):
+            return None
+        entries = tuple(entry for entry in change.entries if entry.kind in wanted)
+        return evolve(change, entries=entries)
+
+    def _filter_by_level(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
+        """Apply the `prefix` and `location` filters."""
         if not self._prefix and self._location is None:
             return change
         lines = tuple(filter(self._selects, change.lines))
-        subjects = tuple(subject for subject in change.subjects if self._concerns(subject))
+        subjects = tuple(filter(self._concerns, change.subjects))
         if not lines and not subjects:
             return None
-        selected = [each for each in _operations(effects) if any(map(self._selects, each.lines))]
+        # The reason and the reference should describe the operations whose lines remain.
+        selected = [op for op in _operations(effects) if any(map(self._selects, op.lines))]
         if selected and len(effects) > 1:
             reason, reference = _shared(selected)
             change = evolve(change, reason=reason, reference=reference)
@@ -268,7 +304,9 @@ class Watch:
             case Item(sku=sku) | LowStock(sku=sku):
                 return sku.startswith(self._prefix)
             case Location(name=name) | Count(location=name):
-                return self._location == name or (self._location is None and not self._prefix)
+                if self._location is None:
+                    return not self._prefix  # These subjects have no SKU that could match.
+                return self._location == name
             case Reservation(lines=lines, fulfilled=fulfilled):
                 return any(map(self._selects, (*lines, *fulfilled)))
 
@@ -279,7 +317,7 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
     After a linearizable read, also return True if the server is behind the token.
     """
     if token.checksum is None:
-        return False
+        return False  # The watch started from a seq, so there is nothing to compare.
     has_not_reached = answer.start_checksum is not None and answer.end_checksum is None
     if has_not_reached or token.seq > answer.seq:
         return linearizable
@@ -296,9 +334,11 @@ def changes_of(
     """Yield each change in a history row, together with its effects. `known` is the number of
     changes to skip.
     """
-    parts = _parts(effects_of(row), expired=row.number > 0)
+    is_expiry = row.number > 0  # Row 0 of a seq is its command, and later rows are expiries.
+    parts = _parts(effects_of(row), expired=is_expiry)
     checksum = row_checksum(row.time_us, row.body)
     for number, part in enumerate(parts[known:], known + 1):
+        # The token of the last change stands for the whole row.
         reported = None if number == len(parts) else number
         token = WatchToken(cluster, row.seq, row.number, reported, checksum)
         yield _change(str(token), row, part), part
@@ -310,26 +350,36 @@ def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, 
     The command itself is one change. Each stock signal and each expired reservation is a separate
     change.
     """
-    signals = [(each,) for each in effects if each.kind in SIGNALS]
-    others = tuple(each for each in effects if each.kind not in (*SIGNALS, Kind.KEY))
-    changes = [(each,) for each in others] if expired or not others else [others]
-    return [*changes, *signals]
+    signals = [(effect,) for effect in effects if effect.kind in SIGNALS]
+    others = tuple(effect for effect in effects if effect.kind not in (*SIGNALS, Kind.KEY))
+    if not others:
+        return [*signals]
+    if expired:
+        expiries = [(effect,) for effect in others]
+        return [*expiries, *signals]
+    return [others, *signals]
 
 
 def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
+    """Build the change that consists of these effects of a history row."""
     operations = _operations(effects)
     kinds = {effect.kind for effect in operations}
-    reason, reference = _shared([each for each in operations if each.lines] or operations)
+    kind = EXECUTE if len(kinds) > 1 else KIND_NAMES[kinds.pop()]
+    # If the command changed any levels, the reason and the reference are those of these changes.
+    with_lines = [effect for effect in operations if effect.lines]
+    reason, reference = _shared(with_lines or operations)
+    subjects = [_subject(effect, row.seq) for effect in effects]
+    record = Record(row.seq, row.time_us, row.actor, effects)
     return Change(
         token,
         row.seq,
         datetime_of(row.time_us),
-        EXECUTE if len(kinds) > 1 else KIND_NAMES[kinds.pop()],
+        kind,
         reason,
         reference,
         _lines(effects),
-        tuple(subject for each in effects if (subject := _subject(each, row.seq)) is not None),
-        tuple(map(ledger_entry_of, ledger_rows(Record(row.seq, row.time_us, row.actor, effects)))),
+        tuple(subject for subject in subjects if subject is not None),
+        tuple(map(ledger_entry_of, ledger_rows(record))),
     )
 
 
@@ -346,12 +396,11 @@ def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
 
     The reason defaults to an empty string, and the reference to None.
     """
-    reasons = {each.about.reason or DEFAULT_REASONS.get(each.kind, "") for each in effects}
-    references = {each.about.reference or None for each in effects}
-    return (
-        reasons.pop() if len(reasons) == 1 else "",
-        references.pop() if len(references) == 1 else None,
-    )
+    reasons = {effect.about.reason or DEFAULT_REASONS.get(effect.kind, "") for effect in effects}
+    references = {effect.about.reference or None for effect in effects}
+    reason = reasons.pop() if len(reasons) == 1 else ""
+    reference = references.pop() if len(references) == 1 else None
+    return reason, reference
 
 
 def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
@@ -360,8 +409,9 @@ def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
     for effect in effects:
         for line in effect.lines:
             key = line.sku, line.location
-            before = lines.get(key)
-            delta = line.delta + (before.delta if before is not None else 0)
+            delta = line.delta
+            if key in lines:
+                delta += lines[key].delta
             lines[key] = ChangeLine(
                 *key, delta, line.on_hand, line.reserved, line.committed, waiting=line.waiting
             )
@@ -369,6 +419,7 @@ def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
 
 
 def _subject(effect: Effect, seq: int) -> Subject | None:
+    """Return the item, location, reservation, stocktake or threshold that an effect changed."""
     if effect.item is not None:
         return item_of(effect.item, seq)
     if effect.location is not None:
