@@ -15,7 +15,7 @@ from distinv.client.driver import LOGGER
 from distinv.config import SECOND
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.partitions.finishing import Attempt, attempt_of, finish_reachable, open_reservations
-from distinv.partitions.layout import Layout
+from distinv.partitions.layout import LayoutVerifier
 from distinv.partitions.ordering import TTL_US
 from distinv.partitions.requests import Requests, try_each
 
@@ -24,7 +24,7 @@ SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
 
 
 class AbandonedOrders:
-    def __init__(self, new_requests: Callable[[], Requests], layout: Layout) -> None:
+    def __init__(self, new_requests: Callable[[], Requests], layout: LayoutVerifier) -> None:
         """Create the scanner. Each call to `new_requests` must return a `Requests` object with a
         new deadline.
         """
@@ -52,8 +52,8 @@ class AbandonedOrders:
         scan.
         """
         found, errors = await try_each(self._new_requests().numbers, self._open_attempts)
-        attempts = {attempt for each in found.values() for attempt in each}
-        for attempt in sorted(attempts & self._seen, key=lambda each: each.reference):
+        attempts = {attempt for in_partition in found.values() for attempt in in_partition}
+        for attempt in sorted(attempts & self._seen, key=lambda attempt: attempt.reference):
             await self._finish(attempt, frozenset(errors))
         self._seen = attempts
         self._reported &= attempts
@@ -64,16 +64,21 @@ class AbandonedOrders:
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))
         count = len(requests.numbers)
-        attempts = {row.id: a for row in rows if (a := attempt_of(row.reference, row.id, count))}
+        attempts: dict[int, Attempt] = {}
+        for row in rows:
+            if attempt := attempt_of(row.reference, row.id, count):
+                attempts[row.id] = attempt
         # This scan may miss reservations made while it runs, so skip only ids that predate it.
         newest = self._newest.get(number, 0)
-        self._skip[number] = min([newest, *[each - 1 for each in attempts]])
+        before_open_attempts = [reservation_id - 1 for reservation_id in attempts]
+        self._skip[number] = min([newest, *before_open_attempts])
         self._newest[number] = max([newest, *[row.id for row in rows]])
         return [*attempts.values()]
 
     async def _finish(self, attempt: Attempt, down: frozenset[int]) -> None:
+        """Finish an attempt in the partitions that are not `down`, and log the result."""
         if attempt.numbers[0] in down:
-            return
+            return  # Only the partition of the primary reservation can decide the order.
         try:
             sold = await finish_reachable(self._new_requests(), attempt, down)
         except (Unavailable, OutcomeUnknown, PermissionDenied):

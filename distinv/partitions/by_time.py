@@ -71,7 +71,9 @@ async def page_by_time(
 
     pages = await gather(cursors, lambda number: read(number, query.limit))
     taken = _taken(pages, query.limit, query.newest_first)
-    used = await gather([each for each in pages if taken[each] or not pages[each]], read_first)
+    # An empty page contributes no rows, but its cursor must move on too.
+    advancing = [number for number, page in pages.items() if taken[number] or not page]
+    used = await gather(advancing, read_first)
     for number, page in used.items():
         cursors[number] = page.next
         if page.next is None:
@@ -87,10 +89,14 @@ def _taken(pages: Mapping[int, Page[Any]], limit: int, newest_first: bool) -> Co
     The merge stops as soon as any partition would need its next page.
     """
     taken: Counter[int] = Counter()
+
+    def needs_next_page(number: int) -> bool:
+        return pages[number].next is not None and taken[number] == len(pages[number])
+
     times = [[(_time_of(row), number) for row in page] for number, page in pages.items()]
     for _, number in islice(merge(*times, reverse=newest_first), limit):
-        if any(page.next is not None and taken[each] == len(page) for each, page in pages.items()):
-            break
+        if any(needs_next_page(other) for other in pages):
+            break  # That partition's next row could come before this one.
         taken[number] += 1
     return taken
 
@@ -101,6 +107,7 @@ def _time_of(row: object) -> datetime:
 
 
 def _cursors(after: Cursor | None, numbers: Collection[int]) -> dict[int, Cursor | None]:
+    """Return the cursor of each partition that has more rows. Raises InvalidRequest."""
     if after is None:
         return dict.fromkeys(numbers)
     try:

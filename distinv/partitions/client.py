@@ -67,7 +67,7 @@ from distinv.partitions import reading, resolving, routing, updates
 from distinv.partitions.abandoned import AbandonedOrders
 from distinv.partitions.by_time import page_by_time
 from distinv.partitions.finishing import FinishReport, finish_all
-from distinv.partitions.layout import Layout
+from distinv.partitions.layout import LayoutVerifier
 from distinv.partitions.ordering import Order
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_advice_for_late
@@ -196,7 +196,8 @@ class PartitionedClient(AsyncInventory):
             Unavailable: A partition is down. Everything that could be finished without it has been
                 finished.
         """
-        requests, layout = self._backend.requests(timeout), self._backend.layout
+        requests = self._backend.requests(timeout)
+        layout = self._backend.layout
         return await finish_all(
             requests, lambda number: layout.check(requests, [number]), requests.time_left_s()
         )
@@ -213,9 +214,10 @@ class PartitionedBackend(Backend):
 
     def __init__(self, clients: Sequence[ClientBackend]) -> None:
         self._clients = clients
-        self.layout = Layout(clients)
+        self.layout = LayoutVerifier(clients)
         self.claims = clients[0].claims
-        names = "\0".join(["", *(each.cluster_name for each in clients)])
+        # The leading separator makes this differ from a cluster's name, even for one partition.
+        names = "\0".join(["", *(client.cluster_name for client in clients)])
         self.attempts = Attempts(names, clients[0].cluster_id)
         """Tracks the attempts of whole commands. The clients of the partitions track the individual
         steps.
@@ -233,14 +235,16 @@ class PartitionedBackend(Backend):
         """
 
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
-        requests, key = self.requests(timeout), text(key)
+        requests = self.requests(timeout)
+        key = text(key)
         check_text("A key", key, LIMITS.key_chars)
 
         async def fence_in(number: int) -> bool:
             client = self._clients[number - 1]
             deadline = client.deadline(requests.time_left_s())
-            steps = key, updates.share_key(key)
-            return all([await client.fence(each, deadline) for each in steps])
+            is_key_final = await client.fence(key, deadline)
+            is_share_final = await client.fence(updates.share_key(key), deadline)
+            return is_key_final and is_share_final
 
         async def fence() -> bool:
             # For a generated key, the lookup itself settles the outcome.
@@ -277,17 +281,20 @@ class PartitionedBackend(Backend):
         return await self.attempts.run(call.idempotency_key, lambda: self._send(call, timeout))
 
     async def _send(self, call: Call[T], timeout: Timeout) -> T:
-        operations, key = call.operations, call.idempotency_key
+        """Send a command to its one partition, or as an order or an update to several."""
+        operations = call.operations
+        key = call.idempotency_key
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"an idempotency key must not begin with {routing.RESERVED!r}")
         parts = routing.split(operations, len(self._clients), call.receipt_skus)
+        # A command that needs no check must still not overtake one that is waiting for it.
         if self._waiting or self.layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
             ((number, share),) = parts.items()
             return await self._send_to_one(number, tuple(share.values()), call, timeout)
         call.encode()  # Raise TooManyLines before any share is sent.
-        ships = [each for each in operations if isinstance(each, Ship)]
+        ships = [operation for operation in operations if isinstance(operation, Ship)]
         try:
             if len(ships) == len(operations):
                 self._start_abandoned_order_scan()
@@ -310,15 +317,16 @@ class PartitionedBackend(Backend):
         Commands for the same partition pass this check in the order in which they were called.
         """
         requests = self.requests(timeout)
-        create = any(each.kind in (Kind.PUT_ITEM, Kind.PUT_LOCATION) for each in operations)
+        # Only these operations can succeed in an empty inventory, so only they set one up.
+        create = any(op.kind in (Kind.PUT_ITEM, Kind.PUT_LOCATION) for op in operations)
         earlier = [done for done, others in self._waiting.items() if others & parts.keys()]
         done = anyio.Event()
         self._waiting[done] = set(parts)
         try:
             with anyio.move_on_after(requests.time_left_s()) as waited:
-                for each in reversed(earlier):
-                    if not each.is_set():
-                        await each.wait()
+                for other_done in reversed(earlier):
+                    if not other_done.is_set():
+                        await other_done.wait()
             if waited.cancelled_caught:
                 raise TimedOut
             await self.layout.check(requests, parts, create=create)
@@ -332,6 +340,7 @@ class PartitionedBackend(Backend):
     async def _send_to_one(
         self, number: int, share: tuple[Operation, ...], call: Call[T], timeout: Timeout
     ) -> T:
+        """Send a whole command to one partition, and make its ids and session keys global."""
         key = call.idempotency_key
 
         def read(accepted: Accepted, own_key: str | None) -> T:
@@ -383,13 +392,14 @@ class PartitionedBackend(Backend):
     async def query_page(
         self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None
     ) -> Page[T]:
+        """Return one page. Lists in order of time need a cursor for each partition."""
         first = query_after(None)
-        query, options = first.query, first.options
+        query = first.query
         is_whole_ledger = isinstance(query, LedgerQuery) and query.sku is None
         if not is_whole_ledger and not isinstance(query, ReservationsQuery):
             return await super().query_page(query_after, after, ends)
         parts = reading.split_query(query, len(self._clients))
-        async with self._reads(parts, options) as requests:
+        async with self._reads(parts, first.options) as requests:
             return await page_by_time(requests, parts, query_after, after, ends)
 
     @asynccontextmanager

@@ -24,6 +24,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 
 from attrs import frozen
 from msgspec.structs import replace
@@ -52,7 +53,9 @@ from distinv.partitions.routing import RESERVED
 
 ORDER = f"{RESERVED}order:"
 OPEN: tuple[ReservationState, ...] = ("held", "committed")
-_REFERENCE = re.compile(rf"({ORDER}[0-9a-f]{{32}}:([0-9a-f]{{1,16}}))(?::([0-9]{{1,18}}))?")
+_REFERENCE = re.compile(
+    rf"(?P<order>{ORDER}[0-9a-f]{{32}}:(?P<mask>[0-9a-f]{{1,16}}))(?::(?P<primary>[0-9]{{1,18}}))?"
+)
 
 
 @frozen
@@ -86,7 +89,9 @@ class Attempt:
 
 
 def order_reference(order_id: str, numbers: tuple[int, ...]) -> str:
-    return f"{ORDER}{order_id}:{sum(1 << (number - 1) for number in numbers):x}"
+    """Return the reference of an order's primary reservation. See `Attempt.order`."""
+    mask = sum(1 << (number - 1) for number in numbers)
+    return f"{ORDER}{order_id}:{mask:x}"
 
 
 def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt | None:
@@ -95,10 +100,15 @@ def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt |
     `count` is the number of partitions.
     """
     found = _REFERENCE.fullmatch(reference or "")
-    if found is None or not 0 < (bits := int(found[2], 16)) < 1 << count:
+    if found is None:
         return None
-    numbers = tuple(bit + 1 for bit in range(count) if bits >> bit & 1)
-    return Attempt(found[1], numbers, int(found[3] or reservation))
+    mask = int(found["mask"], 16)
+    if not 0 < mask < 1 << count:
+        return None  # The mask names no partition, or one that does not exist.
+    numbers = tuple(bit + 1 for bit in range(count) if mask & (1 << bit))
+    # A secondary's reference names the primary. Otherwise, this reservation is the primary.
+    primary = int(found["primary"] or reservation)
+    return Attempt(found["order"], numbers, primary)
 
 
 def attempt_sold_by(accepted: Accepted, count: int) -> Attempt | None:
@@ -122,7 +132,8 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
 
     Return the seq at which it was fulfilled, or None if it was not fulfilled.
     """
-    number, prepared = attempt.numbers[0], query_builders.get_reservation(attempt.primary)
+    number = attempt.numbers[0]
+    prepared = query_builders.get_reservation(attempt.primary)
     try:
         primary = await requests.query(number, prepared)
     except UnknownReservation:
@@ -143,33 +154,51 @@ async def apply_decision(
     """Fulfill or release the secondary reservations according to the result of `decide`."""
     first, *others = attempt.numbers
 
-    async def release(number: int) -> None:
-        for each in await find(requests, number, reference=attempt.reference):
-            if each.state in OPEN:
-                await requests.send(number, Release(each.id))
-
     if sold_at is None:
-        await gather(others, release)
+        await gather(others, partial(_release_secondaries, requests, attempt))
         return None
     decision = await _record(requests, first, sold_at)
-    keys = (each.subject.key for each in decision.effects if isinstance(each.subject, KeyUse))
+    outcomes = await gather(others, partial(_complete_secondary, requests, attempt, decision))
+    return sale(replayed_outcome(decision), outcomes)
+
+
+async def _release_secondaries(requests: Requests, attempt: Attempt, number: int) -> None:
+    """Release the open reservations that an aborted attempt has in one partition."""
+    for secondary in await find(requests, number, reference=attempt.reference):
+        if secondary.state in OPEN:
+            await requests.send(number, Release(secondary.id))
+
+
+async def _complete_secondary(
+    requests: Requests, attempt: Attempt, decision: Record, number: int
+) -> Accepted:
+    """Make sure that a sold order is fulfilled in one partition, and return its outcome there.
+
+    `decision` is the command that fulfilled the primary. The secondary gets its metadata and key.
+    """
+    found = await find(requests, number, reference=attempt.reference)
+    if not found:
+        raise lost_reservation(attempt, number)
+    # There can be extra reservations if a caller resumed after the idempotency key of its step had
+    # expired.
+    secondary, *surplus = found
+    if await _may_be_surplus(requests, number, secondary, decision):
+        raise lost_reservation(attempt, number)
+    for extra in surplus:
+        await requests.send(number, Release(extra.id))
+    if secondary.state == "fulfilled":
+        return replayed_outcome(await _record(requests, number, secondary.version))
     # The correction of a late sale comes before the sale's own effect.
-    about = next(each.about for each in decision.effects if each.kind == Kind.FULFILL)
-    key = next(keys, None)
+    about = next(effect.about for effect in decision.effects if effect.kind == Kind.FULFILL)
+    return await fulfill(requests, attempt, number, secondary.id, about, _key_of(decision))
 
-    async def complete(number: int) -> Accepted:
-        # There can be extra reservations if a caller resumed after the idempotency key of its step
-        # had expired.
-        found = await find(requests, number, reference=attempt.reference)
-        if not found or await _may_be_surplus(requests, number, found[0], decision):
-            raise lost_reservation(attempt, number)
-        for surplus in found[1:]:
-            await requests.send(number, Release(surplus.id))
-        if found[0].state == "fulfilled":
-            return replayed_outcome(await _record(requests, number, found[0].version))
-        return await fulfill(requests, attempt, number, found[0].id, about, key)
 
-    return sale(replayed_outcome(decision), await gather(others, complete))
+def _key_of(command: Record) -> str | None:
+    """Return the idempotency key with which a command was sent, if any."""
+    for effect in command.effects:
+        if isinstance(effect.subject, KeyUse):
+            return effect.subject.key
+    return None
 
 
 async def _may_be_surplus(
@@ -233,7 +262,8 @@ async def finish_all(
         return await open_reservations(requests, number)
 
     found, errors = await try_each(requests.numbers, scan)
-    down, count = frozenset(errors), len(requests.numbers)
+    down = frozenset(errors)
+    count = len(requests.numbers)
     attempts = [attempt_of(row.reference, row.id, count) for rows in found.values() for row in rows]
     sold: list[bool] = []
     for attempt in dict.fromkeys(attempts):
@@ -247,7 +277,7 @@ async def finish_all(
         except DistinvError as error:
             errors.setdefault(first, error)
     raise_first(errors)
-    return FinishReport(sold.count(True), sold.count(False))
+    return FinishReport(sold=sold.count(True), released=sold.count(False))
 
 
 async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset[int]) -> bool:
@@ -264,7 +294,10 @@ async def open_reservations(
     requests: Requests, number: int, after: int | None = None
 ) -> list[Reservation]:
     # List held reservations first, so that one committed in between appears in the second list.
-    return [each for state in OPEN for each in await find(requests, number, state, after=after)]
+    found: list[Reservation] = []
+    for state in OPEN:
+        found += await find(requests, number, state, after=after)
+    return found
 
 
 async def find(
@@ -288,6 +321,7 @@ async def find(
 
 
 async def _record(requests: Requests, number: int, seq: int) -> Record:
+    """Read the command at `seq` from a partition's history."""
     (row,) = (await requests.query(number, query_builders.command_at(seq))).rows
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 

@@ -41,12 +41,12 @@ The wait is short so that one partition stays usable even if all the others are 
 """
 
 
-class Layout:
+class LayoutVerifier:
     """Tracks which of the listed clusters have been verified as the expected partitions."""
 
     def __init__(self, clients: Sequence[ClientBackend]) -> None:
         """Raise ConfigError if the list of clusters is empty, is too long or has duplicates."""
-        names = [each.cluster_name for each in clients]
+        names = [client.cluster_name for client in clients]
         if not 1 <= len(names) <= PARTITIONS_MAX:
             raise ConfigError(
                 f"the number of partitions must be between 1 and {PARTITIONS_MAX}, not {len(names)}"
@@ -66,7 +66,12 @@ class Layout:
         """The verified layout records, which all later records must match."""
 
     def unchecked(self, numbers: Iterable[int]) -> list[int]:
-        return [n for n in numbers if self._checked.get(n) != self._clients[n - 1].cluster_id()]
+        """Return the partitions whose current cluster has not been verified."""
+        return [
+            number
+            for number in numbers
+            if self._checked.get(number) != self._clients[number - 1].cluster_id()
+        ]
 
     async def check(
         self, requests: Requests, numbers: Iterable[int], *, create: bool = False
@@ -76,12 +81,16 @@ class Layout:
         If `create` is true and the inventory is new, also write its layout records.
         """
         found = await gather(self.unchecked(numbers), partial(self._read, requests))
-        if any(each is None or (create and _is_pending(each)) for each in found.values()):
+        records = _existing(found)
+        has_empty = len(records) < len(found)
+        must_complete = create and any(map(_is_pending, records.values()))
+        if has_empty or must_complete:
+            # Only the other partitions can tell a new inventory from one that has lost data.
             found = await self._read_all(requests)
             if create:
                 await self._create(requests, found)
-        records = {number: each for number, each in found.items() if each is not None}
-        if len(records) == 1 and not self._accepted:
+            records = _existing(found)
+        if len(records) == 1 and not self._accepted:  # There is no id to compare this one with.
             await self._find_witness(requests, records)
         self._check_same_inventory(self._accepted, records)
         for number, record in records.items():
@@ -119,12 +128,13 @@ class Layout:
         if all(found.values()):
             return found
         in_use = await gather(found, lambda number: _is_in_use(requests, number, found[number]))
-        if not any(in_use.values()) and self._accepted.keys() <= _recorded(found):
-            return found
+        empty = found.keys() - _existing(found).keys()
+        if not any(in_use.values()) and empty.isdisjoint(self._accepted):
+            return found  # The inventory is new.
         # The record may have been written since the first read, or a local read may have been
         # stale.
         fresh = evolve(requests, read="linearizable")
-        for number in sorted(found.keys() - _recorded(found)):
+        for number in sorted(empty):
             found[number] = await self._read(fresh, number)
             if found[number] is None:
                 raise ConfigError(
@@ -138,27 +148,46 @@ class Layout:
         # Sort by name, so that clients with differently ordered lists race for the same cluster
         # first.
         numbers = sorted(found, key=lambda number: self._names[number - 1])
+        records = await self._write_pending(requests, numbers, found)
+
+        # The second round. The first cluster's record holds the inventory's id, and is completed
+        # last. While it is pending, an older client may have taken part in the first round.
+        first = records[numbers[0]]
+        inventory_id = _id_of(first)
+        units_to_complete = [_PENDING + inventory_id]
+        if _is_pending(first):
+            units_to_complete.append(_NO_ID)
+        for number in reversed(numbers):
+            if records[number].unit in units_to_complete:
+                found[number] = await self._put(requests, number, inventory_id)
+
+    async def _write_pending(
+        self, requests: Requests, numbers: Sequence[int], found: dict[int, Item | None]
+    ) -> dict[int, Item]:
+        """Run the first round, in the order of `numbers`. Return the record of every partition."""
         records: dict[int, Item] = {}
         for number in numbers:
             while (record := found[number]) is None:
-                unit = records[numbers[0]].unit if records else f"{_PENDING}{token_hex(8)}"
-                with suppress(StaleVersion):
+                if number == numbers[0]:
+                    unit = f"{_PENDING}{token_hex(8)}"
+                else:
+                    unit = records[numbers[0]].unit
+                with suppress(StaleVersion):  # Another client was first, so its record counts.
                     await self._put(requests, number, unit, if_version=0)
                 found[number] = await self._read(requests, number)
             records[number] = record
-        first = records[numbers[0]]
-        # An older client may have taken part in the first round.
-        adopted = (_NO_ID, first.unit) if _is_pending(first) else (_PENDING + first.unit,)
-        for number in reversed(numbers):
-            if records[number].unit in adopted:
-                found[number] = await self._put(requests, number, _id_of(first))
+        return records
 
     async def _put(
         self, requests: Requests, number: int, unit: str, if_version: int | None = None
     ) -> Item:
-        name, attributes = self._title(number), self._attributes
+        """Write a partition's layout record, with the inventory's id in `unit`."""
         call = calls.put_item(
-            LAYOUT_SKU, name=name, unit=unit, attributes=attributes, if_version=if_version
+            LAYOUT_SKU,
+            name=self._title(number),
+            unit=unit,
+            attributes=self._attributes,
+            if_version=if_version,
         )
         return await requests.call(number, call)
 
@@ -170,6 +199,7 @@ class Layout:
         """
         ((own, record),) = only.items()
         mismatched: dict[int, Item] = {}
+        witnesses: list[int] = []
 
         async def query(number: int) -> None:
             with suppress(DistinvError):
@@ -181,7 +211,6 @@ class Layout:
                     witnesses.append(number)
                     group.cancel_scope.cancel()
 
-        witnesses: list[int] = []
         with anyio.move_on_after(min(_WITNESS_S, requests.time_left_s() / 4)):
             async with anyio.create_task_group() as group:
                 for number in requests.numbers:
@@ -191,10 +220,14 @@ class Layout:
             self._check_same_inventory(mismatched, only)
 
     def _check_same_inventory(self, known: Mapping[int, Item], new: Mapping[int, Item]) -> None:
-        records = [*known.items(), *new.items()]
+        """Raise ConfigError unless each new record has the id of the first known or new record."""
+        if not new:
+            return
+        first_number, first = next(iter((known or new).items()))
         for number, record in new.items():
-            if _id_of(record) != _id_of(records[0][1]):
-                name, other = self._names[number - 1], self._names[records[0][0] - 1]
+            if _id_of(record) != _id_of(first):
+                name = self._names[number - 1]
+                other = self._names[first_number - 1]
                 raise ConfigError(
                     f"clusters {name!r} and {other!r} belong to different inventories, so one of "
                     f"them has been replaced. {_REPAIR}"
@@ -210,12 +243,16 @@ async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bo
         return False
     if record.unit != _NO_ID and not _is_pending(record):
         return True
+    # This record proves nothing, so look for more than the record itself and the main location.
     items = await requests.query(number, query_builders.list_items(limit=2))
-    return len(items) > 1 or len(await requests.query(number, query_builders.list_locations())) > 1
+    if len(items) > 1:
+        return True
+    locations = await requests.query(number, query_builders.list_locations())
+    return len(locations) > 1
 
 
-def _recorded(found: Mapping[int, Item | None]) -> set[int]:
-    return {number for number, record in found.items() if record is not None}
+def _existing(found: Mapping[int, Item | None]) -> dict[int, Item]:
+    return {number: record for number, record in found.items() if record is not None}
 
 
 def _is_pending(record: Item) -> bool:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from hashlib import blake2b
 from secrets import token_hex
 
@@ -133,17 +134,21 @@ class Order:
         """Create the order's primary reservation. If an earlier call with the same key already
         created it, reuse it.
         """
-        requests, (first, *others) = self._requests, self._numbers
+        requests = self._requests
+        first, *others = self._numbers
         try:
             primary = await self._reserve(first, self._reference, "after-0")
-            if primary.replayed:
+            if primary.replayed:  # An earlier call may have made further attempts since.
                 primary = (await self._primaries(requests))[-1]
             if primary.state in ABORTED:
                 # The aborted attempt may still hold stock.
                 await finishing.finish(requests, self._attempt(primary))
                 primary = await self._reserve(first, self._reference, f"after-{primary.id}")
         except InsufficientStock as short:
-            _, more = await try_each(others, lambda n: precheck(requests, n, self._parts[n]))
+            # Report the shortages of the whole order, as a single cluster would.
+            _, more = await try_each(
+                others, lambda number: precheck(requests, number, self._parts[number])
+            )
             raise combine_errors([short, *more.values()]) from None
         except OutcomeUnknown:
             await self._clean_up()
@@ -154,10 +159,11 @@ class Order:
         """Try once to sell the order. Return None if the attempt was aborted and should be
         retried.
         """
-        requests, (first, *others) = self._requests, self._numbers
+        requests = self._requests
+        first, *others = self._numbers
         try:
             with _before_decision():
-                ids, errors = await try_each(others, lambda n: self._prepare(attempt, n))
+                ids, errors = await try_each(others, partial(self._prepare, attempt))
                 if errors:
                     raise combine_errors(errors.values())
             decision = await requests.send(
@@ -195,8 +201,9 @@ class Order:
         """
         requests = self._requests.within(CLEAN_UP_S)
         with suppress(DistinvError):
-            for last in (await self._primaries(requests))[-1:]:
-                await finishing.finish(requests, self._attempt(last))
+            primaries = await self._primaries(requests)
+            if primaries:
+                await finishing.finish(requests, self._attempt(primaries[-1]))
 
     async def _prepare(self, attempt: Attempt, number: int) -> int:
         """Make and commit a secondary reservation, and return its id."""
@@ -208,6 +215,8 @@ class Order:
     async def _recover(self, attempt: Attempt, error: DistinvError) -> Accepted | None:
         """End an order attempt after one of its steps has failed. The order may turn out to be sold
         despite the failure.
+
+        Return None if another caller ended the attempt, so that the order should start over.
         """
         requests = self._requests.within(CLEAN_UP_S)
         in_doubt = isinstance(error, OutcomeUnknown)
@@ -235,6 +244,7 @@ class Order:
             raise error
 
     async def _reserve(self, number: int, reference: str, step: str) -> Reservation:
+        """Reserve the order's lines in one partition. A retry of the same `step` is replayed."""
         ship = self._parts[number][0]
         assert isinstance(ship, Ship)
         # A partition whose protocol lacks `late="apply"` must reject the order before it is sold.
@@ -245,6 +255,7 @@ class Order:
         return await self._requests.call(number, call)
 
     async def _primaries(self, requests: Requests) -> list[Reservation]:
+        """Return the primary reservation of each attempt at this order, oldest first."""
         return await finishing.find(requests, self._numbers[0], reference=self._reference)
 
     def _attempt(self, primary: Reservation) -> Attempt:
@@ -287,6 +298,7 @@ def _before_decision() -> Iterator[None]:
 
 
 def _as_one(ships: Sequence[Ship]) -> Ship:
+    """Combine the `ship` operations of a command into one. Raises InvalidRequest if they differ."""
     if len(ships) == 1:
         return ships[0]
     if any(ship.about != ships[0].about for ship in ships):

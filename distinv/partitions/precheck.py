@@ -25,39 +25,57 @@ _Key = tuple[str, str]
 async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operation]) -> None:
     """Raise the error for an unknown name, a discontinued item or insufficient stock, if any."""
     named = {index: _levels_named(operation) for index, operation in share.items()}
-    keys = list({key: None for each in named.values() for key in each})
+    keys = list(dict.fromkeys(key for changes in named.values() for key in changes))
+    skus = list(dict.fromkeys(sku for sku, _ in keys))
     for operation in share.values():
         if isinstance(operation, c.DeleteLocation):
             await _check_empty(requests, number, operation.name)
+
     # Query even if there are no SKUs, to confirm that the partition is reachable.
-    unknown = await requests.query(
-        number, query_builders.unknown(list({sku: None for sku, _ in keys}))
-    )
+    unknown = await requests.query(number, query_builders.unknown(skus))
     for index, operation in share.items():
         for sku, _ in named[index]:
             _check_item(sku, operation, index, unknown)
-    levels: dict[_Key, Level] = {}
-    for start in range(0, len(keys), LIMITS.lines_per_command):
-        prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
-        for level in await requests.query(number, prepared):  # This may raise UnknownLocation.
-            levels[level.sku, level.location] = level
+
+    levels = await _read_levels(requests, number, keys)
     for index, operation in share.items():
-        shortages = []
-        for key, stock in named[index].items():
-            level = levels[key]
-            delta = stock.delta if stock.on_hand is None else stock.on_hand - level.on_hand
-            free = level.on_hand - level.reserved - level.committed
-            # Backorders hinder only sales.
-            supply = level.available if isinstance(operation, c.Ship) else free
-            if supply + delta < 0:
-                shortages.append(Shortage(*key, -delta, supply))
-            # Later operations cannot rely on units that a count may already contain.
-            if delta < 0 or not may_be_late(operation):
-                levels[key] = evolve(level, on_hand=level.on_hand + delta)
+        shortages = _try_on_levels(operation, named[index], levels)
         if shortages:
             error = shortage_error(shortages)
             error.operation = index
             raise error
+
+
+async def _read_levels(requests: Requests, number: int, keys: list[_Key]) -> dict[_Key, Level]:
+    """Read levels, in as many queries as the limit requires. Raises UnknownLocation."""
+    levels: dict[_Key, Level] = {}
+    for start in range(0, len(keys), LIMITS.lines_per_command):
+        prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
+        for level in await requests.query(number, prepared):
+            levels[level.sku, level.location] = level
+    return levels
+
+
+def _try_on_levels(
+    operation: c.Operation, changes: Mapping[_Key, Stock], levels: dict[_Key, Level]
+) -> list[Shortage]:
+    """Return an operation's shortages, and update `levels` for the operations that follow it."""
+    shortages = []
+    for key, change in changes.items():
+        level = levels[key]
+        delta = change.delta
+        if change.on_hand is not None:  # The operation sets the quantity, instead of moving units.
+            delta = change.on_hand - level.on_hand
+        if isinstance(operation, c.Ship):
+            supply = level.available
+        else:  # Backorders hinder only sales.
+            supply = level.on_hand - level.reserved - level.committed
+        if supply + delta < 0:
+            shortages.append(Shortage(*key, -delta, supply))
+        # Later operations cannot rely on units that a count may already contain.
+        if delta < 0 or not may_be_late(operation):
+            levels[key] = evolve(level, on_hand=level.on_hand + delta)
+    return shortages
 
 
 def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
@@ -67,7 +85,7 @@ def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
     levels: dict[_Key, Stock] = {}
     for target in operation.touches():
         if isinstance(target, ItemEntry) and not target.may_create:
-            target = Stock(target.sku, MAIN)
+            target = Stock(target.sku, MAIN)  # This changes nothing, but requires the item.
         if isinstance(target, Stock):
             key = target.sku, target.location
             before = levels[key].delta if key in levels else 0
@@ -83,8 +101,11 @@ def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) 
 
 
 async def _check_empty(requests: Requests, number: int, location: str) -> None:
+    """Raise the error for deleting a location that has stock or backorders in a partition."""
+    if location == MAIN:
+        return  # Every partition rejects deleting the main location anyway.
     after = None
-    while location != MAIN:  # Every partition rejects deleting the main location anyway.
+    while True:
         prepared = query_builders.list_levels("", location, None, after, LIMITS.page_rows)
         page = await requests.query(number, prepared)
         if any(level.on_hand for level in page):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
@@ -36,46 +36,65 @@ _NO_SEQ = (
 
 def split_query(query: q.Query, count: int) -> Parts:
     """Return the query for each partition. Raises InvalidRequest if `query` cannot be split."""
+    _check_can_be_split(query)
     everywhere = range(1, count + 1)
     match query:
         case q.LevelsQuery():
-            keys: dict[int, list[tuple[str, str]]] = {}
-            for key in query.keys:
-                keys.setdefault(partition_number(key[0], count), []).append(key)
-            return {number: q.LevelsQuery(tuple(own)) for number, own in keys.items()}
+            return _split_levels(query, count)
         case q.UnknownNamesQuery():
-            skus: dict[int, list[str]] = {number: [] for number in everywhere}
-            for sku in query.skus:
-                skus[partition_number(sku, count)].append(sku)
-            return {number: replace(query, skus=tuple(own)) for number, own in skus.items()}
+            return _split_names(query, count)
         case q.ReservationsQuery(id=int(reservation)):
             number, local = local_id(reservation, count)
             return {number: replace(query, id=local)}
-        # Allow for the hidden layout row.
         case q.ItemListQuery() if LAYOUT_SKU.startswith(query.prefix):
+            # Ask for one more row, because the hidden layout record may be among them.
             limit = min(query.limit + 1, LIMITS.page_rows)
             return dict.fromkeys(everywhere, replace(query, limit=limit))
+        case q.PastLevelListQuery() if query.pins:
+            return _split_pins(query, count)
+    if only_sku := getattr(query, "sku", None):
+        return {partition_number(only_sku, count): query}
+    return dict.fromkeys(everywhere, query)
+
+
+def _check_can_be_split(query: q.Query) -> None:
+    """Raise InvalidRequest for a query about something that each partition has separately."""
+    match query:
         case q.LedgerQuery(since_seq=int(), sku=None):
             raise InvalidRequest(_NO_SEQ.format("since", "specify a SKU"))
         case q.LedgerUntilQuery(until=q.Moment(is_time=False), sku=None):
             raise InvalidRequest(_NO_SEQ.format("until", "specify a SKU"))
         case q.PastLevelListQuery(at=q.Moment(is_time=False)):
             raise InvalidRequest(_NO_SEQ.format("at", "read a single level"))
-        case q.PastLevelListQuery(pins=pins) if pins:
-            if len(pins) != count:
-                raise InvalidRequest(
-                    "`after` must be the `next` cursor of a previous page of this listing"
-                )
-            return {number: replace(query, pins=(pin,)) for number, pin in enumerate(pins, 1)}
         case q.CountsQuery() | q.UncountedQuery():
             raise InvalidRequest(NO_STOCKTAKES)
     if query.routing is QueryRouting.REJECTED:
         raise InvalidRequest(
             "each partition has its own history; query one of the clients in .partitions instead"
         )
-    if only_sku := getattr(query, "sku", None):
-        return {partition_number(only_sku, count): query}
-    return dict.fromkeys(everywhere, query)
+
+
+def _split_levels(query: q.LevelsQuery, count: int) -> Parts:
+    """Ask each partition for its own levels, and skip the partitions that own none."""
+    keys: dict[int, list[tuple[str, str]]] = {}
+    for sku, location in query.keys:
+        keys.setdefault(partition_number(sku, count), []).append((sku, location))
+    return {number: q.LevelsQuery(tuple(own)) for number, own in keys.items()}
+
+
+def _split_names(query: q.UnknownNamesQuery, count: int) -> Parts:
+    """Ask each partition about its own SKUs, and all partitions about the locations."""
+    skus: dict[int, list[str]] = {number: [] for number in range(1, count + 1)}
+    for sku in query.skus:
+        skus[partition_number(sku, count)].append(sku)
+    return {number: replace(query, skus=tuple(own)) for number, own in skus.items()}
+
+
+def _split_pins(query: q.PastLevelListQuery, count: int) -> Parts:
+    """Give each partition its own pin: the position in its history that the first page showed."""
+    if len(query.pins) != count:
+        raise InvalidRequest("`after` must be the `next` cursor of a previous page of this listing")
+    return {number: replace(query, pins=(pin,)) for number, pin in enumerate(query.pins, 1)}
 
 
 async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
@@ -84,9 +103,9 @@ async def query_partition(requests: Requests, number: int, query: q.Query) -> An
     if isinstance(query, q.ItemListQuery):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
     if isinstance(query, q.ReservationsQuery):
-        rows = [
-            row for row in found.reservations if query.id or not row.reference.startswith(ORDER)
-        ]
+        rows = list(found.reservations)
+        if not query.id:  # The reservations of orders are hidden only from lists.
+            rows = [row for row in rows if not row.reference.startswith(ORDER)]
         return replace(found, reservations=with_global_ids(number, rows))
     return found
 
@@ -100,26 +119,31 @@ async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
 
 
 async def _query_each(requests: Requests, parts: Parts) -> list[Any]:
-    return list((await gather(parts, lambda n: query_partition(requests, n, parts[n]))).values())
+    """Return the result of each partition, in the order of their numbers."""
+    results = await gather(parts, lambda number: query_partition(requests, number, parts[number]))
+    return list(results.values())
 
 
 async def _items(requests: Requests, query: q.ItemListQuery, parts: Parts) -> q.Items:
-    return q.Items(NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "items", "sku"))
+    page = _merge_pages(await _query_each(requests, parts), query.limit, "items", "sku")
+    return q.Items(NO_SEQ, page.rows, page.next)
 
 
 async def _by_barcode(requests: Requests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
-    found = await _query_each(requests, parts)
-    return q.Items(NO_SEQ, _page(found, LIMITS.page_rows, "items", "sku")[0])
+    page = _merge_pages(await _query_each(requests, parts), LIMITS.page_rows, "items", "sku")
+    return q.Items(NO_SEQ, page.rows)
 
 
 async def _level_list(requests: Requests, query: q.LevelListQuery, parts: Parts) -> q.Levels:
     found = await _query_each(requests, parts)
-    return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
+    page = _merge_pages(found, query.limit, "levels", "sku", "location")
+    return q.Levels(NO_SEQ, page.rows, page.next)
 
 
 async def _past_levels(
     requests: Requests, query: q.PastLevelListQuery, parts: Parts
 ) -> q.PastLevels:
+    """Merge pages of past levels. A location is unknown only if no partition remembers it."""
     unknown: list[UnknownLocation] = []
 
     async def read(number: int) -> Any:
@@ -137,23 +161,23 @@ async def _past_levels(
     if len(unknown) == len(parts):
         raise unknown[0]
     found = [by_number[number] for number in parts]
-    levels, after = _page(found, query.listing.limit, "levels", "sku", "location")
+    merged = _merge_pages(found, query.listing.limit, "levels", "sku", "location")
     pins = tuple(page.pins[0] for page in found)
     items = tuple(item for page in found for item in page.items)
-    return q.PastLevels(NO_SEQ, levels, after, pins, items)
+    return q.PastLevels(NO_SEQ, merged.rows, merged.next, pins, items)
 
 
 async def _low_stock(requests: Requests, query: q.LowStockQuery, parts: Parts) -> q.LowStocks:
-    return q.LowStocks(
-        NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "rows", "sku")
-    )
+    page = _merge_pages(await _query_each(requests, parts), query.limit, "rows", "sku")
+    return q.LowStocks(NO_SEQ, page.rows, page.next)
 
 
 async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.Levels:
+    """Return the levels in the order in which the query names them."""
     found: list[q.Levels] = await _query_each(requests, parts)
     if len(found) == 1:
-        return found[0]
-    rows = {(row.sku, row.location): row for each in found for row in each.levels}
+        return found[0]  # The result of a single partition keeps its seq.
+    rows = {(row.sku, row.location): row for result in found for row in result.levels}
     return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
@@ -161,23 +185,33 @@ async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts)
     found = await _query_each(requests, parts)
     return q.Unknown(
         NO_SEQ,
-        tuple(sku for each in found for sku in each.skus),
-        tuple(sku for each in found for sku in each.discontinued),
-        tuple(name for each in found for name in each.locations),
+        tuple(sku for result in found for sku in result.skus),
+        tuple(sku for result in found for sku in result.discontinued),
+        tuple(name for result in found for name in result.locations),
     )
 
 
-def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
-    """Merge one page from each partition. Return the rows and the next cursor.
+class _MergedPage(NamedTuple):
+    rows: tuple[Any, ...]
+    next: Any
+    """The cursor of the next page, or None."""
+
+
+def _merge_pages(pages: Sequence[Any], limit: int, field: str, *order: str) -> _MergedPage:
+    """Merge the rows in `field` of one page from each partition, by the attributes in `order`.
 
     The merged page stops at the lowest of the pages' `next` cursors. Beyond that point, at least
     one partition has rows that have not been fetched yet.
     """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)
-    rows = [row for page in pages for row in getattr(page, field) if end is None or key(row) <= end]
+    rows = [row for page in pages for row in getattr(page, field)]
+    if end is not None:
+        rows = [row for row in rows if key(row) <= end]
     rows.sort(key=key)
-    return tuple(rows[:limit]), key(rows[limit - 1]) if len(rows) > limit else end
+    if len(rows) > limit:
+        return _MergedPage(tuple(rows[:limit]), next=key(rows[limit - 1]))
+    return _MergedPage(tuple(rows), next=end)
 
 
 async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) -> q.Locations:
@@ -188,11 +222,12 @@ async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) 
     """
     found = await _query_each(requests, parts)
     sellable: dict[str, list[bool]] = {}
-    for each in found:
-        for row in each.locations:
+    for result in found:
+        for row in result.locations:
             sellable.setdefault(row.name, []).append(row.sellable)
     names = sorted(name for name in sellable if len(sellable[name]) == len(found))
-    return q.Locations(NO_SEQ, tuple(LocationRow(n, all(sellable[n]), NO_SEQ) for n in names))
+    rows = tuple(LocationRow(name, all(sellable[name]), NO_SEQ) for name in names)
+    return q.Locations(NO_SEQ, rows)
 
 
 async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
@@ -210,7 +245,8 @@ async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.D
                 return
 
     await gather(requests.numbers, read)
-    return q.DigestValue(NO_SEQ, digest_of(sorted((+stock).items())))
+    in_stock = [(sku, on_hand) for sku, on_hand in stock.items() if on_hand > 0]
+    return q.DigestValue(NO_SEQ, digest_of(sorted(in_stock)))
 
 
 _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {
@@ -226,7 +262,7 @@ _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = 
     q.DigestQuery: _digest,
 }
 require_all(
-    [each for each in QUERIES if each.routing is QueryRouting.MERGED],
+    [query for query in QUERIES if query.routing is QueryRouting.MERGED],
     _MERGE,
     "add a function to _MERGE in partitions/reading.py",
 )

@@ -75,11 +75,10 @@ class Requests:
         found, errors = await try_each(
             numbers, lambda number: self.query(number, query_builders.resolve(key))
         )
-        uses = {
-            number: accepted_or_raise(each.outcome)
-            for number, each in found.items()
-            if each.conclude() is not None and each.outcome is not None
-        }
+        uses = {}
+        for number, resolution in found.items():
+            if resolution.conclude() is not None and resolution.outcome is not None:
+                uses[number] = accepted_or_raise(resolution.outcome)
         return uses, errors
 
 
@@ -97,7 +96,7 @@ async def try_each(
             errors[number] = error
 
     wanted = list(numbers)
-    if len(wanted) == 1:
+    if len(wanted) == 1:  # Avoid the cost of a task group.
         await run(wanted[0])
     elif wanted:
         async with anyio.create_task_group() as group:

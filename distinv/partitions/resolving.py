@@ -12,13 +12,13 @@ from distinv.errors import InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import Receipt
 from distinv.partitions.finishing import attempt_of, attempt_sold_by, finish
-from distinv.partitions.layout import Layout
+from distinv.partitions.layout import LayoutVerifier
 from distinv.partitions.requests import Requests
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED, global_id, with_global_ids
 from distinv.partitions.updates import incomplete, share_key
 
-_SESSION_KEY = re.compile(rf"{RESERVED}([0-9]+):(.+)")
+_SESSION_KEY = re.compile(rf"{RESERVED}(?P<partition>[0-9]+):(?P<key>.+)")
 
 
 def session_key_in(number: int, key: str | None) -> str:
@@ -28,15 +28,20 @@ def session_key_in(number: int, key: str | None) -> str:
     return f"{RESERVED}{number}:{key}"
 
 
-async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | RejectionError | None:
+async def resolve(
+    requests: Requests, layout: LayoutVerifier, key: str
+) -> Receipt | RejectionError | None:
     """Implement `AsyncInventory.resolve`.
 
     If the key belongs to an order, also finish that order.
     """
     try:
-        if (found := _SESSION_KEY.fullmatch(key)) and int(found[1]) in requests.numbers:
-            await layout.check(requests, [int(found[1])])
-            return await _resolve_session_key(requests, int(found[1]), found[2])
+        if prefixed := _SESSION_KEY.fullmatch(key):
+            number = int(prefixed["partition"])
+            if number in requests.numbers:
+                await layout.check(requests, [number])
+                return await _resolve_session_key(requests, number, prefixed["key"])
+        # An order without an idempotency key is known by the reference of its attempt.
         if attempt := attempt_of(key, 0, len(requests.numbers)):
             await layout.check(requests, attempt.numbers)
             sold = await finish(requests, attempt)
@@ -56,14 +61,19 @@ async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Rej
 async def _resolve_session_key(
     requests: Requests, number: int, key: str
 ) -> Receipt | RejectionError | None:
+    """Resolve a session key in its partition, and give the receipt global ids."""
     found = await requests.clients[number - 1].resolve(key, requests.time_left_s())
     if not isinstance(found, Receipt):
         return found
-    reservations = tuple(evolve(each, id=global_id(number, each.id)) for each in found.reservations)
+    reservations = tuple(evolve(row, id=global_id(number, row.id)) for row in found.reservations)
     return evolve(found, idempotency_key=session_key_in(number, key), reservations=reservations)
 
 
 async def _resolve_explicit_key(requests: Requests, key: str) -> Receipt | None:
+    """Resolve a caller's own key, which may belong to an order or to any other command.
+
+    Raises OutcomeUnknown if only some partitions have applied the command.
+    """
     uses = await requests.uses_of(key, requests.numbers)
     for use in uses.values():
         if attempt := attempt_sold_by(use, len(requests.numbers)):
@@ -78,4 +88,6 @@ async def _resolve_explicit_key(requests: Requests, key: str) -> Receipt | None:
         replace(use, reservations=with_global_ids(number, use.reservations))
         for number, use in (shares | uses).items()
     ]
-    return receipt_of(outcomes[0] if len(outcomes) == 1 else merged(outcomes), key)
+    if len(outcomes) == 1:
+        return receipt_of(outcomes[0], key)  # The receipt of a single partition keeps its seq.
+    return receipt_of(merged(outcomes), key)

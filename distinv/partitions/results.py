@@ -24,16 +24,17 @@ NO_SEQ = 0
 
 
 def merged(outcomes: Collection[Accepted]) -> Accepted:
+    """Combine the partitions' outcomes of one command. Seqs are dropped, because they differ."""
     return Accepted(
         NO_SEQ,
-        max(each.time_us for each in outcomes),
-        tuple(row for each in outcomes for row in each.levels),
-        tuple(row for each in outcomes for row in each.items),
-        tuple(replace(row, version=NO_SEQ) for each in outcomes for row in each.locations),
-        all(each.replayed for each in outcomes),
-        tuple(row for each in outcomes for row in each.reservations),
-        tuple(row for each in outcomes for row in each.counts),
-        already_counted=tuple(row for each in outcomes for row in each.already_counted),
+        max(outcome.time_us for outcome in outcomes),
+        tuple(row for outcome in outcomes for row in outcome.levels),
+        tuple(row for outcome in outcomes for row in outcome.items),
+        tuple(replace(row, version=NO_SEQ) for outcome in outcomes for row in outcome.locations),
+        all(outcome.replayed for outcome in outcomes),
+        tuple(row for outcome in outcomes for row in outcome.reservations),
+        tuple(row for outcome in outcomes for row in outcome.counts),
+        already_counted=tuple(row for outcome in outcomes for row in outcome.already_counted),
     )
 
 
@@ -41,6 +42,7 @@ def in_line_order(accepted: Accepted, operations: Sequence[Operation]) -> Accept
     """Return `accepted` with its lines sorted in the order of the command's SKUs."""
     positions: dict[str, int] = {}
     for operation in operations:
+        # An operation without lines can name one SKU itself.
         for line in getattr(operation, "lines", (operation,)):
             positions.setdefault(getattr(line, "sku", ""), len(positions))
     return replace(
@@ -68,12 +70,16 @@ def combine_errors(errors: Collection[DistinvError]) -> DistinvError:
 
 
 def shortage_error(shortages: Sequence[Shortage], *hint: str) -> InsufficientStock:
+    """Build the error that one cluster would return for these shortages, with an optional hint."""
     if not shortages:  # The rejection was too large to be stored with its details.
         return InsufficientStock(seq=NO_SEQ)
     sku, location, requested, available = astuple(shortages[0])
-    more = [len(shortages) - 1] if len(shortages) > 1 else []
-    reason = Reason.SEVERAL_TOO_FEW if more else Reason.TOO_FEW
-    values = (requested, sku, location, available, *more, *hint)
+    if len(shortages) == 1:
+        reason = Reason.TOO_FEW
+        values = (requested, sku, location, available, *hint)
+    else:  # The message describes the first shortage, and counts the others.
+        reason = Reason.SEVERAL_TOO_FEW
+        values = (requested, sku, location, available, len(shortages) - 1, *hint)
     error = InsufficientStock(message_of(reason, values), shortages=tuple(shortages), seq=NO_SEQ)
     return with_reason(error, reason, values)
 

@@ -81,11 +81,14 @@ def split(
 ) -> Parts:
     """Split operations by partition. Raises InvalidRequest if an operation cannot be routed."""
     parts: Parts = {}
-    known = {
-        index: {partition_number(sku, count): operations[index]} for index, sku in receipt_skus
-    }
+    # A reversal names only a seq, so the SKU from its receipt must find the partition.
+    reversed_in = {index: partition_number(sku, count) for index, sku in receipt_skus}
     for index, operation in enumerate(operations):
-        for number, share in (known.get(index) or _split_operation(operation, count)).items():
+        if index in reversed_in:
+            shares = {reversed_in[index]: operation}
+        else:
+            shares = _split_operation(operation, count)
+        for number, share in shares.items():
             parts.setdefault(number, {})[index] = share
     return parts
 
@@ -101,7 +104,8 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
         case d.LocationEntry():
             return range(1, count + 1)
         case d.OfReservation():
-            return local_id(target.id, count)[:1]
+            number, _ = local_id(target.id, count)
+            return (number,)
         case d.OfStocktake() | d.NewStocktake():
             raise InvalidRequest(NO_STOCKTAKES)
         case d.OfCommand():
@@ -115,28 +119,38 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
 
 
 def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operation]:
+    """Return an operation's share for each partition. Raises InvalidRequest.
+
+    Only a plain movement of stock is divided, by its lines. Any other operation is sent whole, so
+    all of its targets must be stored in the same partitions.
+    """
     if operation.kind in RESERVING and operation.about.reference.startswith(RESERVED):
         raise InvalidRequest(f"a reservation's reference must not begin with {RESERVED!r}")
     targets = operation.touches()
-    if hasattr(operation, "lines") and all(type(each) is d.Stock for each in targets):
+    if hasattr(operation, "lines") and all(type(target) is d.Stock for target in targets):
         lines: dict[int, list[c.LineRow]] = {}
         for line in operation.lines:
             lines.setdefault(partition_number(line.sku, count), []).append(line)
         return {number: replace(operation, lines=tuple(own)) for number, own in lines.items()}
-    numbers, *others = {partitions_of(each, count): None for each in targets}
-    if others and isinstance(operation, c.Amend):
-        sku = next(
-            at.sku for at in operation.lines if partition_number(at.sku, count) not in numbers
-        )
-        raise InvalidRequest(
-            f"reservation {operation.reservation} is in partition {numbers[0]}, but {sku!r} is in "
-            f"partition {partition_number(sku, count)}; reserve that SKU separately"
-        )
-    if others:
-        raise InvalidRequest(
+    numbers, *other_numbers = dict.fromkeys([partitions_of(target, count) for target in targets])
+    if other_numbers:
+        raise _cannot_be_split(operation, numbers, count)
+    if hasattr(operation, "reservation"):
+        _, local = local_id(operation.reservation, count)
+        operation = replace(operation, reservation=local)
+    return dict.fromkeys(numbers, operation)
+
+
+def _cannot_be_split(operation: c.Operation, numbers: Sequence[int], count: int) -> InvalidRequest:
+    """Return the error for an operation whose first target is in `numbers`, and another is not."""
+    if not isinstance(operation, c.Amend):
+        return InvalidRequest(
             f"this {operation.kind.name.lower()} operation spans several partitions and cannot "
             "be split; group the lines by partition with .split(lines)"
         )
-    if hasattr(operation, "reservation"):
-        operation = replace(operation, reservation=local_id(operation.reservation, count)[1])
-    return dict.fromkeys(numbers, operation)
+    skus = [line.sku for line in operation.lines]
+    stray = next(sku for sku in skus if partition_number(sku, count) not in numbers)
+    return InvalidRequest(
+        f"reservation {operation.reservation} is in partition {numbers[0]}, but {stray!r} is in "
+        f"partition {partition_number(stray, count)}; reserve that SKU separately"
+    )

@@ -13,6 +13,7 @@ caller's key is therefore recorded if and only if the whole command was applied.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from hashlib import blake2b
 from secrets import token_hex
 
@@ -28,12 +29,12 @@ from distinv.partitions.routing import RESERVED, RESERVING, Parts
 
 def check_can_be_split(operations: Sequence[c.Operation]) -> None:
     """Raise InvalidRequest if the command must be atomic and so cannot be split."""
-    if any(each.kind in RESERVING for each in operations):
+    if any(operation.kind in RESERVING for operation in operations):
         raise InvalidRequest(
             "a reservation cannot span several partitions; reserve or backorder each SKU, or each "
             "group from .split(lines), separately"
         )
-    if any(isinstance(each, c.ShipFrom) for each in operations):
+    if any(isinstance(operation, c.ShipFrom) for operation in operations):
         raise InvalidRequest(
             "`locations` and `keep` cannot be used for an order that spans several partitions; "
             "name the location of each line instead, or reserve each group from .split(lines) "
@@ -47,12 +48,14 @@ def check_can_be_split(operations: Sequence[c.Operation]) -> None:
 
 
 def _is_splittable(operation: c.Operation) -> bool:
+    """Return whether an operation can be applied in parts. A condition could hold for only some."""
     conditions = [name for name in operation.__struct_fields__ if name.startswith("if_")]
     is_conditional = any(getattr(operation, name) is not None for name in conditions)
     return operation.across is Across.IN_PARTS and not is_conditional
 
 
 def share_key(key: str) -> str:
+    """Return the key for the parts of a command that precede its last part."""
     return f"{RESERVED}share:{blake2b(key.encode(), digest_size=16).hexdigest()}"
 
 
@@ -61,41 +64,60 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
 
     The key is `given`, or a generated key if `given` is None.
     """
-    key, numbers = given or token_hex(16), sorted(parts)
-    last = numbers[-1]
-
-    async def send(number: int) -> Accepted:
-        own_key = key if number == last else share_key(key)
-        try:
-            return await requests.send(number, *parts[number].values(), key=own_key)
-        except IdempotencyKeyReused as error:
-            raise key_reused(key, number, error.original_seq) from None
-        except DistinvError as error:
-            error.operation = list(parts[number])[error.operation]
-            raise
-
-    before = await _applied_before(requests, numbers, key) if given else []
-    if not before:
-        _, errors = await try_each(numbers, lambda n: precheck(requests, n, parts[n]))
-        # A call with the same key may have taken the stock meanwhile.
-        before = await _applied_before(requests, numbers, key) if errors and given else []
-        if errors and not before:
-            raise combine_errors(errors.values())
+    key = given or token_hex(16)
+    *others, last = sorted(parts)
+    applied_before = await _check_before_sending(requests, parts, given)
+    send = partial(_send_share, requests, parts, key)
     done: dict[int, Accepted] = {}
     # Resend the shares that were already applied first, to detect a reused key.
-    for step in (before, numbers[:-1], [last]):
-        accepted, errors = await try_each([each for each in step if each not in done], send)
+    for step in (applied_before, others, [last]):
+        accepted, errors = await try_each([number for number in step if number not in done], send)
         done |= accepted
         if not errors:
             continue
         error = combine_errors(errors.values())
-        if step is before and isinstance(error, IdempotencyKeyReused):
-            raise error
-        if done or before or any(isinstance(each, OutcomeUnknown) for each in errors.values()):
-            cause = "no response" if isinstance(error, OutcomeUnknown) else error
-            raise incomplete(key, {*before, *done}, f" Cause: {cause}") from error
-        raise error
+        if step is applied_before and isinstance(error, IdempotencyKeyReused):
+            raise error  # The earlier shares belong to another command.
+        applied = {*applied_before, *done}
+        may_be_applied = any(isinstance(failure, OutcomeUnknown) for failure in errors.values())
+        if not applied and not may_be_applied:
+            raise error  # No partition has changed, so the error is true for the whole command.
+        cause = "no response" if isinstance(error, OutcomeUnknown) else error
+        raise incomplete(key, applied, f" Cause: {cause}") from error
     return merged(done.values()), key
+
+
+async def _check_before_sending(requests: Requests, parts: Parts, key: str | None) -> list[int]:
+    """Return the partitions in which an earlier call with the caller's key was applied.
+
+    If there are none, raise the error that the command is likely to get. A retry is not checked,
+    because its own earlier shares may have used the stock.
+    """
+    numbers = sorted(parts)
+    if key and (applied := await _applied_before(requests, numbers, key)):
+        return applied
+    _, errors = await try_each(numbers, lambda number: precheck(requests, number, parts[number]))
+    if not errors:
+        return []
+    # A call with the same key may have taken the stock meanwhile.
+    if key and (applied := await _applied_before(requests, numbers, key)):
+        return applied
+    raise combine_errors(errors.values())
+
+
+async def _send_share(requests: Requests, parts: Parts, key: str, number: int) -> Accepted:
+    """Send one partition its share. Errors refer to the caller's key and to the whole command."""
+    share = parts[number]
+    is_last = number == max(parts)
+    own_key = key if is_last else share_key(key)
+    try:
+        return await requests.send(number, *share.values(), key=own_key)
+    except IdempotencyKeyReused as error:
+        raise key_reused(key, number, error.original_seq) from None
+    except DistinvError as error:
+        indexes_in_command = list(share)
+        error.operation = indexes_in_command[error.operation]
+        raise
 
 
 async def _applied_before(requests: Requests, numbers: list[int], key: str) -> list[int]:
@@ -104,8 +126,8 @@ async def _applied_before(requests: Requests, numbers: list[int], key: str) -> l
     Raises IdempotencyKeyReused if that call involved different partitions.
     """
     *others, last = numbers
-    whole: dict[int, Accepted] = {}
-    shares: dict[int, Accepted] = {}
+    whole: dict[int, Accepted] = {}  # The uses of the key itself, which completes a command.
+    shares: dict[int, Accepted] = {}  # The uses of its share key.
 
     async def fetch_uses(number: int) -> None:
         whole.update(await requests.uses_of(key, [number]))
@@ -113,18 +135,24 @@ async def _applied_before(requests: Requests, numbers: list[int], key: str) -> l
 
     _, errors = await try_each(numbers, fetch_uses)
     if whole and not errors:  # A concurrent call may have finished between the queries.
-        _, errors = await try_each([each for each in others if each not in shares], fetch_uses)
+        without_share = [number for number in others if number not in shares]
+        _, errors = await try_each(without_share, fetch_uses)
     if errors and (whole or shares):  # Unavailable would imply that nothing was applied.
         error = combine_errors(errors.values())
         raise incomplete(key, whole | shares, f" Cause: {error}") from error
     raise_first(errors)
-    if last in shares or (whole and (sorted(shares), list(whole)) != (others, [last])):
+    if whole:  # A finished call has left exactly these keys if it used the same partitions.
+        has_same_partitions = list(whole) == [last] and sorted(shares) == others
+    else:
+        has_same_partitions = last not in shares
+    if not has_same_partitions:
         number, use = next(iter((whole or shares).items()))
         raise key_reused(key, number, use.seq)
     return sorted(shares | whole)
 
 
 def incomplete(key: str, applied: Iterable[int], cause: str = "") -> OutcomeUnknown:
+    """Return the error for a command that is known to be applied only in these partitions."""
     listed = ", ".join(map(str, sorted(applied))) or "none"
     return OutcomeUnknown(
         "the command may have been applied in only some of its partitions (confirmed: "

@@ -16,7 +16,7 @@ from distinv.api.backend import Backend
 from distinv.api.watching import Watch
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
 from distinv.inventory.protocol.queries import History
-from distinv.model import Change, Item, Progress, Reservation
+from distinv.model import Change, Item, Progress, Reservation, Subject
 from distinv.partitions.requests import gather
 from distinv.partitions.results import NO_SEQ
 from distinv.partitions.routing import LAYOUT_SKU, global_id
@@ -38,22 +38,20 @@ class MergedWatch:
 
         `ready` checks the client and returns the task group in which to run the queries.
         """
-        positions: Sequence[str | int | None] = [after] * len(clients)
-        if after not in (None, 0):
-            positions = after.split("_") if isinstance(after, str) else ()
-        if len(positions) != len(clients):
-            raise InvalidRequest(
-                "with partitions, `after` must be a token from an earlier watch on the same "
-                "partitions, or 0 to watch from the beginning"
-            )
-        kinds = kinds if kinds is None or isinstance(kinds, str) else list(kinds)
+        positions = _positions(after, len(clients))
+        if kinds is not None and not isinstance(kinds, str):
+            kinds = list(kinds)  # Each watch reads it, and an iterator can be read only once.
         self._clients = clients
         self._ready = ready
-        self._watches = {n: Watch(prefix, location, at, kinds) for n, at in enumerate(positions, 1)}
+        self._watches = {
+            number: Watch(prefix, location, position, kinds)
+            for number, position in enumerate(positions, 1)
+        }
         self._tokens: dict[int, str] = {}
         """Token of the last event delivered from each partition."""
         self._from_now = after is None
         self._polling: set[int] = set()
+        """Partitions with a query in flight, or with a response that has not been read."""
         self._responses: dict[int, History | DistinvError] = {}
         self._arrived: anyio.Event | None = None
 
@@ -99,6 +97,7 @@ class MergedWatch:
         return await self._clients[number - 1].next_history(self._watches[number])
 
     async def _poll(self, number: int) -> None:
+        """Fetch a partition's next response, and wake `more` even if this task is cancelled."""
         response: History | DistinvError = ConfigError("this PartitionedClient is closed")
         try:
             response = await self._next_history(number)
@@ -110,19 +109,35 @@ class MergedWatch:
                 self._arrived.set()
 
     def _read(self, number: int, response: History) -> Iterator[Change | Progress]:
+        """Yield a partition's events with merged tokens and global ids, hiding layout records."""
         for event in self._watches[number].read(response):
             self._tokens[number] = event.token
             token = "_".join(self._tokens.values())
             if isinstance(event, Progress) or _is_layout(event):
                 yield Progress(token, NO_SEQ)
                 continue
-            subjects = tuple(
-                evolve(each, id=global_id(number, each.id))
-                if isinstance(each, Reservation)
-                else each
-                for each in event.subjects
-            )
+            subjects = tuple(_with_global_id(number, subject) for subject in event.subjects)
             yield evolve(event, token=token, subjects=subjects)
+
+
+def _positions(after: str | int | None, count: int) -> Sequence[str | int | None]:
+    """Return where each partition's watch starts. Raises InvalidRequest."""
+    if after in (None, 0):  # Only "from now" and "from the beginning" mean the same everywhere.
+        return [after] * count
+    if isinstance(after, str):
+        tokens = after.split("_")
+        if len(tokens) == count:
+            return tokens
+    raise InvalidRequest(
+        "with partitions, `after` must be a token from an earlier watch on the same "
+        "partitions, or 0 to watch from the beginning"
+    )
+
+
+def _with_global_id(number: int, subject: Subject) -> Subject:
+    if isinstance(subject, Reservation):
+        return evolve(subject, id=global_id(number, subject.id))
+    return subject
 
 
 def _is_layout(change: Change) -> bool:
