@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _GUESSES = 7
+"""Number of waits for which the only readable socket is assumed to stay the only one."""
 
 
 class Future(Protocol[T]):
@@ -124,7 +125,9 @@ class Detached:
 
     def __init__(self, resource: AbstractAsyncContextManager[object]) -> None:
         self._resource = resource
-        self._entered, self._closing, self._ended = anyio.Event(), anyio.Event(), anyio.Event()
+        self._entered = anyio.Event()
+        self._closing = anyio.Event()
+        self._ended = anyio.Event()
         self._error: Exception | None = None
         self._task: object = None
         """A strong reference to the task, since asyncio keeps only weak ones."""
@@ -162,7 +165,9 @@ class Detached:
             self._ended.set()
 
     def _raise_error(self) -> None:
-        error, self._error = self._error, None
+        """Raise the task's error, if any, but only once."""
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
 
@@ -223,36 +228,42 @@ class SocketReader(Generic[T]):
 
         Raises anyio.ClosedResourceError once the reader is closed.
         """
+        # The sockets that were passed over go first, so that a busy one cannot starve them.
         while self._passed_over and not self._found and not self._closed:
             self._read_passed_over()
         if self._found:
-            await anyio.lowlevel.checkpoint()
+            await anyio.lowlevel.checkpoint()  # Let other tasks run, although no wait is needed.
         while not self._found:
             if self._closed:
                 raise anyio.ClosedResourceError
             if self._passed_over:
                 self._read_passed_over()
-            elif self._loop is None and not self._watch():
-                self._in_anyio = True
-                try:
-                    ready = await self._wait_with_anyio()
-                except anyio.ClosedResourceError:
-                    if not self._passed_over:
-                        raise
-                    continue
-                finally:
-                    self._in_anyio = False
-                for read in ready:
-                    if self._found:
-                        self._passed_over[read] = None
-                    elif not self._closed:
-                        self._found = read()
-                if not self._found:
-                    self._guesses = 0
-            else:
+            elif self._loop is not None or self._watch():
                 await self._wait()
-        found, self._found = self._found, None
+            else:
+                await self._read_with_anyio()
+        found = self._found
+        self._found = None
         return found
+
+    async def _read_with_anyio(self) -> None:
+        """Wait once and read into `_found`, in a loop that cannot watch the sockets for us."""
+        self._in_anyio = True
+        try:
+            ready = await self._wait_with_anyio()
+        except anyio.ClosedResourceError:
+            if self._passed_over:
+                return  # `offer` has ended the wait, in the same way as `close` does.
+            raise
+        finally:
+            self._in_anyio = False
+        for read in ready:
+            if self._found:
+                self._passed_over[read] = None
+            elif not self._closed:
+                self._found = read()
+        if not self._found:
+            self._guesses = 0  # The guess was wrong, so ask the selector next time.
 
     def offer(self, read: Callable[[], T]) -> None:
         """Make `next` call `read` once, as if it belonged to a socket that is readable."""
@@ -265,13 +276,15 @@ class SocketReader(Generic[T]):
         self._passed_over[read] = None
 
     def _read_passed_over(self) -> None:
+        """Call the function that has waited longest for its turn."""
         self._last = next(iter(self._passed_over))
         del self._passed_over[self._last]
         self._found = self._last()
 
     def _end_anyio_waits(self) -> None:
-        for each in self._reads:
-            anyio.notify_closing(each)
+        """Make a task in `_wait_with_anyio` raise ClosedResourceError. Nothing is closed."""
+        for bound in self._reads:
+            anyio.notify_closing(bound)
         if self._pollable is not None:
             anyio.notify_closing(self._pollable)
 
@@ -294,15 +307,15 @@ class SocketReader(Generic[T]):
         selector = self._selector
         if selector is None:
             selector = self._selector = selectors.DefaultSelector()
-            for each, read in self._reads.items():
-                selector.register(each, selectors.EVENT_READ, read)
+            for bound, read in self._reads.items():
+                selector.register(bound, selectors.EVENT_READ, read)
             self._pollable = selector.fileno() if hasattr(selector, "fileno") else None
         if self._pollable is not None:  # One wait is much cheaper than a task for each socket.
             await anyio.wait_readable(self._pollable)
         else:
             async with anyio.create_task_group() as group:
-                for each in self._reads:
-                    group.start_soon(_cancel_when_readable, each, group.cancel_scope)
+                for bound in self._reads:
+                    group.start_soon(_cancel_when_readable, bound, group.cancel_scope)
         if self._guesses:
             self._guesses -= 1
         elif not self._closed:
@@ -311,26 +324,29 @@ class SocketReader(Generic[T]):
         return self._ready
 
     def _watch(self) -> bool:
+        """Register the sockets with the asyncio loop. Return False if the loop cannot do that."""
         loop = _asyncio_loop()
         if loop is None:
             return False
         try:
-            for each, read in self._reads.items():
-                loop.add_reader(each, self._on_readable, read)
-        except NotImplementedError:
+            for bound, read in self._reads.items():
+                loop.add_reader(bound, self._on_readable, read)
+        except NotImplementedError:  # The default loop on Windows has no readers.
             return False
         from distinv._util.prompt_future import PromptFuture  # It imports asyncio.
 
-        self._loop, self._new_waiter = loop, PromptFuture
+        self._loop = loop
+        self._new_waiter = PromptFuture
         return True
 
     def _unwatch(self) -> None:
         if self._loop is not None:
-            for each in self._reads:
-                self._loop.remove_reader(each)
+            for bound in self._reads:
+                self._loop.remove_reader(bound)
             self._loop = None
 
     async def _wait(self) -> None:
+        """Wait until `_on_readable` has found data, or `offer` or `close` is called."""
         self._waiter = self._new_waiter(loop=self._loop)
         try:
             await self._waiter
@@ -338,12 +354,13 @@ class SocketReader(Generic[T]):
             self._waiter = None
 
     def _on_readable(self, read: Callable[[], T]) -> None:
+        """Read for the waiting task, and resume it if there is data. The loop calls this."""
         waiter = self._waiter
         if waiter is None:
             if read is not self._last:
                 self._passed_over[read] = None
             self._unwatch()  # No task is waiting, so leave the data in the kernel's buffer.
-        elif waiter.done():
+        elif waiter.done():  # The task is about to resume, so this socket must wait its turn.
             self._passed_over[read] = None
         else:
             self._last = read
@@ -396,21 +413,27 @@ class Alarm:
         if self._loop is None:
             self._scope.deadline = anyio.current_time() + wait_s
             return
-        self._at = at = self._loop.time() + wait_s
-        if self._timer is None or self._timer_at > at:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer, self._timer_at = self._loop.call_at(at, self._on_timer), at
+        deadline = self._loop.time() + wait_s
+        self._at = deadline
+        if self._timer is not None:
+            if self._timer_at <= deadline:
+                return  # The timer fires early, and `_on_timer` then restarts it.
+            self._timer.cancel()
+        self._timer = self._loop.call_at(deadline, self._on_timer)
+        self._timer_at = deadline
 
     def _on_timer(self) -> None:
+        """Ring, or restart the timer if the deadline has been postponed since it was started."""
         assert self._loop is not None
         if self._timer_at < self._at:
-            self._timer, self._timer_at = self._loop.call_at(self._at, self._on_timer), self._at
+            self._timer = self._loop.call_at(self._at, self._on_timer)
+            self._timer_at = self._at
         else:
             self._timer = None
             self.ring()
 
     async def wait(self) -> None:
+        """Wait for the deadline or for `ring`. On trio, the deadline cancels `_scope`."""
         if self._rung:
             await anyio.lowlevel.checkpoint()
         else:
@@ -448,7 +471,8 @@ def require_running_clock() -> None:
         return
     # trio adds a random offset of up to 200,000 seconds to the system's clock.
     now = time.monotonic()
-    if 0 <= anyio.current_time() - now <= 200_000 and time.monotonic() == now:
+    loop_uses_fake_clock = 0 <= anyio.current_time() - now <= 200_000
+    if loop_uses_fake_clock and time.monotonic() == now:  # A fake clock may also be ticking.
         raise ConfigError(
             "freezegun has stopped the event loop's clock, so calls would hang; use "
             "freeze_time(..., real_asyncio=True) on asyncio, time-machine, or "

@@ -58,6 +58,8 @@ _ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_ke
 
 
 class _Key(msgspec.Struct, eq=False):
+    """The table's entry for one idempotency key."""
+
     in_flight: list[Attempt] = []
     events: int = 0
     """Counter that increases whenever an attempt starts or is interrupted.
@@ -73,8 +75,11 @@ class _Key(msgspec.Struct, eq=False):
     """
 
     def is_in_doubt(self, cluster_id: int) -> bool:
-        if self.in_flight or not cluster_id:
-            return bool(self.in_flight or self.doubts)
+        """Return whether an attempt may take effect in a cluster. The id 0 matches any cluster."""
+        if self.in_flight:
+            return True
+        if not cluster_id:
+            return bool(self.doubts)
         return cluster_id in self.doubts or 0 in self.doubts
 
 
@@ -98,28 +103,40 @@ class _Table:
         entry = self.keys.get(name)
         if entry is None:
             while len(self.keys) - self.in_flight >= KEYS_MAX:
-                oldest, evicted = next(iter(self.keys.items()))
-                if evicted.in_flight:
-                    self.keys.move_to_end(oldest)
-                    continue
-                self._filter = self._filter or bytearray(_FILTER_BYTES)
-                for byte, mask in _bits_of(oldest):
-                    self._filter[byte] |= mask
-                self.keys.pop(oldest, None)
+                self._evict_oldest()
             entry = self.keys[name] = blank
         entry.events += 1
         return entry
 
+    def _evict_oldest(self) -> None:
+        """Move the oldest key to the Bloom filter, or to the end if a call with it is in flight."""
+        name, entry = next(iter(self.keys.items()))
+        if entry.in_flight:
+            self.keys.move_to_end(name)
+            return
+        if not self._filter:  # Most processes never need the filter's memory.
+            self._filter = bytearray(_FILTER_BYTES)
+        # Set the bits first, so that an interruption cannot lose the key.
+        for byte, mask in _bits_of(name):
+            self._filter[byte] |= mask
+        self.keys.pop(name, None)
+
     def drop_if_settled(self, name: _Name, entry: _Key) -> None:
-        if not (entry.in_flight or entry.doubts) and self.keys.get(name) is entry:
+        """Remove a key's entry once nothing about the key is in doubt."""
+        if entry.in_flight or entry.doubts:
+            return
+        if self.keys.get(name) is entry:  # The entry may have been evicted, and replaced.
             del self.keys[name]
 
     def has_overflowed(self, name: _Name) -> bool:
-        bits = self._filter
-        return bool(bits) and all(bits[byte] & mask for byte, mask in _bits_of(name))
+        """Return whether a key may have been evicted while it was in doubt."""
+        if not self._filter:
+            return False
+        return all(self._filter[byte] & mask for byte, mask in _bits_of(name))
 
 
 def _bits_of(name: _Name) -> list[tuple[int, int]]:
+    """Return the three bits of a key in the Bloom filter, each as a byte's index and a mask."""
     digest = blake2b(ascii(name).encode(), digest_size=12).digest()
     positions = [int.from_bytes(digest[start : start + 4]) for start in (0, 4, 8)]
     return [((position >> 3) % _FILTER_BYTES, 1 << (position & 7)) for position in positions]
@@ -178,7 +195,8 @@ class Attempts:
         """Like `begin`, for a caller that must be able to `end` after an interruption anywhere."""
         with _TABLE.lock:
             entry = attempt.entry = _TABLE.enter((self._cluster_name, attempt.key), attempt.entry)
-            attempt.events, attempt.was_first = entry.events, not entry.in_flight
+            attempt.events = entry.events
+            attempt.was_first = not entry.in_flight
             _TABLE.in_flight += 1
             entry.in_flight.append(attempt)
         return attempt
@@ -189,24 +207,34 @@ class Attempts:
         Even if the call succeeded, its key stays in doubt until `settle` confirms that the caller
         has received the result.
         """
-        key, entry = attempt.key, attempt.entry
+        key = attempt.key
+        entry = attempt.entry
         with _TABLE.lock:
-            if attempt in entry.in_flight:
+            if attempt in entry.in_flight:  # An interrupted caller may not have registered it.
                 _TABLE.in_flight -= 1
                 entry.in_flight.remove(attempt)
-            if error is not None and not isinstance(error, OutcomeUnknown):
+            if error is None:
+                entry.doubts.setdefault(self._cluster_id(), {})
+                return None
+            if not isinstance(error, OutcomeUnknown):
                 error = self._checked(key, error)
-            if error is None or isinstance(error, OutcomeUnknown):
-                sessions = entry.doubts.setdefault(self._cluster_id(), {})
-                if error is not None:
-                    if session_number := parse_session_key(error.idempotency_key or ""):
-                        sessions[session_number[0]] = max(
-                            session_number[1], sessions.get(session_number[0], 0)
-                        )
-                    error.idempotency_key = key
+            if isinstance(error, OutcomeUnknown):
+                self._record_abandoned(entry, error)
+                error.idempotency_key = key
             else:
                 _TABLE.drop_if_settled((self._cluster_name, key), entry)
         return error
+
+    def _record_abandoned(self, entry: _Key, error: OutcomeUnknown) -> None:
+        """Put a key in doubt, and remember the command that a fence must later make final.
+
+        If the error comes from a session, its key names the command's session and number.
+        """
+        last_numbers = entry.doubts.setdefault(self._cluster_id(), {})
+        command = parse_session_key(error.idempotency_key or "")
+        if command is not None:
+            session, number = command
+            last_numbers[session] = max(number, last_numbers.get(session, 0))
 
     def settle(self, attempt: Attempt, answer: object) -> None:
         """Mark the outcome of a call as known, because the caller has received the result or the
@@ -214,9 +242,10 @@ class Attempts:
         """
         if isinstance(answer, (Reservation, Count)) and answer.replayed:
             return  # The call still has to read the current state, which can fail.
-        if attempt.was_first or not isinstance(answer, DistinvError):
-            with _TABLE.lock:
-                self._settle(attempt.key, attempt.entry, attempt.events)
+        if not attempt.was_first and isinstance(answer, DistinvError):
+            return  # A rejection says nothing about the overlapping call that began earlier.
+        with _TABLE.lock:
+            self._settle(attempt.key, attempt.entry, attempt.events)
 
     def doubt(self, key: str) -> None:
         """Mark a key as in doubt, because a caller did not learn the outcome of its call."""
@@ -238,15 +267,19 @@ class Attempts:
     def has_overtaken(self, attempt: Attempt) -> bool:
         """Return whether another client may still be running an earlier call with the same key."""
         with _TABLE.lock:
-            others = attempt.entry.in_flight
-            return not attempt.was_first and any(each.owner is not self for each in others)
+            if attempt.was_first:
+                return False
+            # This client's own calls cannot be overtaken, because its session keeps their order.
+            return any(other.owner is not self for other in attempt.entry.in_flight)
 
     def abandoned(self, key: str) -> list[str]:
         """Return the session keys of the abandoned attempts that used this idempotency key."""
         with _TABLE.lock:
             entry = _TABLE.keys.get((self._cluster_name, key))
-            sessions = entry.doubts.get(self._cluster_id(), {}) if entry else {}
-            return [session_key(*session_number) for session_number in sessions.items()]
+            if entry is None:
+                return []
+            last_numbers = entry.doubts.get(self._cluster_id(), {})
+            return [session_key(session, number) for session, number in last_numbers.items()]
 
     async def run(self, key: str | None, send: Callable[[], Awaitable[T]]) -> T:
         """Run `send`, and track it as a single attempt even if it sends several commands."""
@@ -260,14 +293,17 @@ class Attempts:
         attempt = self.begin(key)
         try:
             value = await send()
-        except BaseException as error:
-            if not isinstance(error, DistinvError):
-                self.end(attempt, None)
-            elif is_rejection(error):
+        except DistinvError as error:
+            if is_rejection(error):  # A rejection is an answer, like a receipt.
                 self.end(attempt, None)
                 self.settle(attempt, error)
-            elif (checked := self.end(attempt, error)) is not None and checked is not error:
-                raise checked from error
+                raise
+            reported = self.end(attempt, error)
+            if reported is None or reported is error:
+                raise
+            raise reported from error
+        except BaseException:  # The call was cancelled or interrupted, so its key stays in doubt.
+            self.end(attempt, None)
             raise
         self.end(attempt, None)
         self.settle(attempt, value)
@@ -290,16 +326,19 @@ class Attempts:
         name = self._cluster_name, key
         with _TABLE.lock:
             entry = _TABLE.keys.get(name)
-            events = entry.events if entry else 0
-            is_final = not ((entry and entry.in_flight) or _TABLE.has_overflowed(name))
+            events = 0 if entry is None else entry.events
+            is_in_flight = entry is not None and bool(entry.in_flight)
+            # A fence covers neither a running call nor the forgotten attempts of an evicted key.
+            is_final = not is_in_flight and not _TABLE.has_overflowed(name)
         try:
-            if entry is not None:
-                is_final &= await fence()
+            if entry is not None and not await fence():
+                is_final = False
             found = await lookup()
         except Unavailable as error:
             if (checked := self.checked(key, error)) is error:
                 raise
             raise checked from error
+        # A session key names a single attempt, whose outcome the lookup itself makes final.
         if found is None and parse_session_key(key) is None:
             if is_final:
                 return None
@@ -315,18 +354,22 @@ class Attempts:
         return found
 
     def _settle(self, key: str, entry: _Key, events: int) -> None:
-        if entry.events == events and not entry.in_flight:
-            entry.doubts.pop(self._cluster_id(), None)
-            entry.doubts.pop(0, None)
-            _TABLE.drop_if_settled((self._cluster_name, key), entry)
+        """Clear the doubts about a key, with an answer requested when its counter was `events`."""
+        if entry.events != events or entry.in_flight:
+            return  # The answer may not cover an attempt that began later, or is still running.
+        entry.doubts.pop(self._cluster_id(), None)
+        entry.doubts.pop(0, None)
+        _TABLE.drop_if_settled((self._cluster_name, key), entry)
 
     def _checked(self, key: str, error: DistinvError) -> DistinvError:
+        """Enforce the invariant: turn "not applied" into OutcomeUnknown if the key is in doubt."""
         # A ConfigError indicates a bug in the application, which no retry would fix.
         if isinstance(error, ConfigError):
             return error
         name = self._cluster_name, key
         entry = _TABLE.keys.get(name)
-        if (entry and entry.is_in_doubt(self._cluster_id())) or _TABLE.has_overflowed(name):
+        is_in_doubt = entry is not None and entry.is_in_doubt(self._cluster_id())
+        if is_in_doubt or _TABLE.has_overflowed(name):
             return still_unknown(key, error)
         return error
 
@@ -339,7 +382,7 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     advice = _ADVICE if parse_session_key(key) is None else "Try to resolve it again."
     # "Not applied" holds only for this call, and would contradict the message's first sentence.
     sentences = re.split(r"(?<=\.) ", str(cause))
-    why = "".join(f" {each}" for each in sentences if "not applied" not in each)
+    why = "".join(f" {sentence}" for sentence in sentences if "not applied" not in sentence)
     error = OutcomeUnknown(
         "Another attempt with this idempotency key may have been applied. Its outcome could not "
         f"be determined ({cause.code}).{why} {advice}",

@@ -5,8 +5,9 @@ Released pickles name this module, so it cannot move.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import combinations
+from typing import NamedTuple
 
 from attrs import field, frozen
 
@@ -146,8 +147,11 @@ class KeyStatus:
     @property
     def clients_text(self) -> str:
         """Text that lists the first few clients, and says how many more there are."""
+        text = ", ".join(self.clients[:_NAMED_MAX])
         more = len(self.clients) - _NAMED_MAX
-        return ", ".join(self.clients[:_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+        if more > 0:
+            text += f" and {more} more"
+        return text
 
 
 @frozen
@@ -218,52 +222,32 @@ def cluster_status(
     contains the addresses that the client knows. These take precedence over the addresses in the
     replies. `transports` contains the medium by which the client reaches each server.
     """
-    transports = transports or {}
-    newest = max(replies, key=lambda reply: (reply.ballot, reply.role in SERVING, reply.commit))
+    newest = _newest(replies)
     furthest = max(replies, key=lambda reply: reply.applied)
-    commit = max(reply.commit for reply in replies)
-    infos = {info.node: info for reply in (*replies, newest) for info in reply.servers}
-    answered = {reply.node: reply for reply in replies}
-    reported = {node: info.address for node, info in infos.items()}
-    voters = {info.node for info in newest.servers if info.votes}
-    servers = [
-        _answered(
-            reply,
-            addresses.get(reply.node) or reported.get(reply.node),
-            commit,
-            votes=reply.node in voters,
-            transport=transports.get(reply.node),
-        )
-        for reply in replies
-    ]
+    listed = _listed_servers(replies, newest)
+    answered = {reply.node for reply in replies}
     silent = [info for info in newest.servers if info.node not in answered]
-    is_indirect = "tcp" in transports.values()
-    servers += [_silent(info, info.role if is_indirect else UNREACHABLE) for info in silent]
-    leader = answered.get(newest.leader) or infos.get(newest.leader)
+    transports = transports or {}
+    servers = _answering_servers(replies, newest, listed, addresses, transports)
+    servers += _silent_servers(silent, is_on_tcp="tcp" in transports.values())
     return ClusterStatus(
-        newest.cluster_name,
-        newest.cluster_id,
-        None if leader is None else leader.name,
-        newest.ballot.term,
-        newest.election,
-        furthest.seq,
-        furthest.digest,
-        furthest.state_digest,
-        furthest.sessions,
-        tuple(sorted(servers, key=lambda server: (server.name, server.node))),
-        newest.time_us - newest.clock_us if newest.role == "leader" and newest.clock_us else None,
-        other_limits(newest, replies),
-        put_back(replies),
-        keys_in_use(replies),
-        None if newest.log is None else newest.log.label,
-        tuple(
-            [
-                f"{reply.name} cannot use {reply.log.label}: {reply.log.problem}"
-                for reply in replies
-                if reply.log is not None and reply.log.problem
-            ]
-        ),
-        tuple({line: None for reply in replies if reply.log for line in reply.log.warnings}),
+        name=newest.cluster_name,
+        cluster_id=newest.cluster_id,
+        leader=_leader_name(newest.leader, replies, listed),
+        term=newest.ballot.term,
+        election=newest.election,
+        seq=furthest.seq,
+        digest=furthest.digest,
+        state_digest=furthest.state_digest,
+        sessions=furthest.sessions,
+        servers=tuple(sorted(servers, key=lambda server: (server.name, server.node))),
+        time_ahead_us=_time_ahead_us(newest),
+        other_limits=other_limits(newest, replies),
+        put_back=put_back(replies),
+        keys=keys_in_use(replies),
+        log=None if newest.log is None else newest.log.label,
+        log_problems=_log_problems(replies),
+        log_warnings=_log_warnings(replies),
         low_disk=low_disk(replies),
         store_problems=store_problems(replies),
         forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
@@ -273,6 +257,52 @@ def cluster_status(
         mixed_plugins=mixed_plugins(replies),
         missing_plugins=missing_plugins(replies),
     )
+
+
+def _newest(replies: Sequence[StatusReply]) -> StatusReply:
+    """Return the reply that knows best who leads and who votes: the latest leader's, if any."""
+    return max(replies, key=lambda reply: (reply.ballot, reply.role in SERVING, reply.commit))
+
+
+def _listed_servers(replies: Sequence[StatusReply], newest: StatusReply) -> dict[int, ServerInfo]:
+    """Merge the replies' server lists by server id. Where they differ, `newest` wins."""
+    return {info.node: info for reply in (*replies, newest) for info in reply.servers}
+
+
+def _leader_name(
+    leader: int, replies: Sequence[StatusReply], listed: Mapping[int, ServerInfo]
+) -> str | None:
+    """Return the name that the leader reports itself, or else the name in the server lists."""
+    names = {node: info.name for node, info in listed.items()}
+    names |= {reply.node: reply.name for reply in replies}
+    return names.get(leader)
+
+
+def _time_ahead_us(newest: StatusReply) -> int | None:
+    """Return how far the log time is ahead of the leader's clock, or None if that is unknown."""
+    if newest.role != "leader":
+        return None
+    if not newest.clock_us:
+        return None  # Older servers do not report their clock.
+    return newest.time_us - newest.clock_us
+
+
+def _log_problems(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Return a message for each server that cannot use the shared log."""
+    messages = []
+    for reply in replies:
+        if reply.log is not None and reply.log.problem:
+            messages.append(f"{reply.name} cannot use {reply.log.label}: {reply.log.problem}")
+    return tuple(messages)
+
+
+def _log_warnings(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Return each warning about the shared log once, although every server reports it."""
+    warnings: list[str] = []
+    for reply in replies:
+        if reply.log is not None:
+            warnings += reply.log.warnings
+    return tuple(dict.fromkeys(warnings))
 
 
 def is_running(info: ServerInfo) -> bool:
@@ -289,66 +319,94 @@ def describe_unchecked(info: ServerInfo) -> str:
 
 def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
     """Return the keys in use, starting with the one that most servers encrypt with."""
-    found = dict.fromkeys([key.fingerprint for reply in replies for key in reply.keys])
-    users = _key_users(replies)
-    keys = []
-    for each in found:
-        having = [reply for reply in replies if each in [key.fingerprint for key in reply.keys]]
-        sealing = [reply for reply in having if reply.keys[0].fingerprint == each]
-        keys.append(
-            KeyStatus(
-                each.hex(),
-                tuple(sorted([reply.name for reply in having])),
-                tuple(sorted([reply.name for reply in sealing])),
-                tuple([_describe_user(user) for key, user in users if key == each]),
-                frozenset([reply.node for reply in having]),
-                frozenset([reply.node for reply in sealing]),
-            )
-        )
+    fingerprints = dict.fromkeys([key.fingerprint for reply in replies for key in reply.keys])
+    uses = _key_uses(replies)
+    keys = [_key_status(fingerprint, replies, uses) for fingerprint in fingerprints]
     return tuple(sorted(keys, key=lambda key: (-len(key.sealed_by), key.fingerprint)))
 
 
-def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
-    """Return (fingerprint, user) pairs that show which clients use which keys.
+class _KeyUse(NamedTuple):
+    """A server's report that a client, or a former server, has used a key."""
+
+    fingerprint: bytes
+    user: KeyUser
+
+
+def _key_status(
+    fingerprint: bytes, replies: Sequence[StatusReply], uses: Sequence[_KeyUse]
+) -> KeyStatus:
+    """Return which servers accept a key, which of them encrypt with it, and who else uses it."""
+    having = []
+    for reply in replies:
+        if any(key.fingerprint == fingerprint for key in reply.keys):
+            having.append(reply)
+    # A server encrypts with the first of its keys.
+    sealing = [reply for reply in having if reply.keys[0].fingerprint == fingerprint]
+    return KeyStatus(
+        fingerprint=fingerprint.hex(),
+        opened_by=tuple(sorted([reply.name for reply in having])),
+        sealed_by=tuple(sorted([reply.name for reply in sealing])),
+        clients=tuple([_describe_user(use.user) for use in uses if use.fingerprint == fingerprint]),
+        having=frozenset([reply.node for reply in having]),
+        sealing=frozenset([reply.node for reply in sealing]),
+    )
+
+
+def _key_uses(replies: Sequence[StatusReply]) -> list[_KeyUse]:
+    """Return which clients use which keys, and so would be locked out if a key were dropped.
 
     An active client is listed with every key that it used recently. An inactive client is listed
     with its last key. Former servers are listed as users too.
     """
-    listed = {info.node for reply in replies for info in reply.servers}
-    listed |= {reply.node for reply in replies}
-    found = [
-        (key.fingerprint, user)
-        for reply in replies
-        for key in reply.keys
-        for user in key.users
-        if user.server not in listed
-    ]
-    found.sort(key=lambda each: (each[1].silent_s, each[1].name, each[1].host))
-    users: dict[tuple[str, str, int], dict[bytes, KeyUser]] = {}
-    for fingerprint, user in found:
-        keys = users.setdefault((user.name, user.host, user.server), {})
-        if not keys or user.silent_s <= _RECENT_S:
-            keys.setdefault(fingerprint, user)
-    return [each for keys in users.values() for each in keys.items()]
+    latest_first = sorted(
+        _reported_key_uses(replies),
+        key=lambda use: (use.user.silent_s, use.user.name, use.user.host),
+    )
+    by_user: dict[tuple[str, str, int], dict[bytes, _KeyUse]] = {}
+    for use in latest_first:
+        user = use.user
+        by_key = by_user.setdefault((user.name, user.host, user.server), {})
+        is_last_key = not by_key
+        if is_last_key or user.silent_s <= _RECENT_S:
+            by_key.setdefault(use.fingerprint, use)
+    return [use for by_key in by_user.values() for use in by_key.values()]
+
+
+def _reported_key_uses(replies: Sequence[StatusReply]) -> Iterator[_KeyUse]:
+    """Yield every reported use of a key, except those by the cluster's current servers."""
+    members = {info.node for reply in replies for info in reply.servers}
+    members |= {reply.node for reply in replies}
+    for reply in replies:
+        for key in reply.keys:
+            for user in key.users:
+                if user.server not in members:
+                    yield _KeyUse(key.fingerprint, user)
 
 
 def _describe_user(user: KeyUser) -> str:
-    who = user.name or f"a key holder at {user.host}"
+    """Name the user of a key, with the time since its last use if that is a minute or more."""
     if user.server:
         who = f"the server {user.name}"
+    elif user.name:
+        who = user.name
+    else:
+        who = f"a key holder at {user.host}"
     minutes = user.silent_s // 60
+    hours = minutes // 60
     if minutes < 1:
         return who
     if minutes < 120:
         return f"{who} ({minutes} min ago)"
-    hours = minutes // 60
-    return f"{who} ({hours} h ago)" if hours < 48 else f"{who} ({hours // 24} days ago)"
+    if hours < 48:
+        return f"{who} ({hours} h ago)"
+    return f"{who} ({hours // 24} days ago)"
 
 
 def _describe_forks(reply: StatusReply) -> str:
+    """Return the message for a server that has met servers with a diverged copy of its history."""
     others = ", ".join(
-        each.name if each.address is None else f"{each.name} at {format_address(each.address)}"
-        for each in reply.forks
+        fork.name if fork.address is None else f"{fork.name} at {format_address(fork.address)}"
+        for fork in reply.forks
     )
     return (
         f"another cluster is also named {reply.cluster_name!r}: {reply.name} and {others} have "
@@ -372,36 +430,52 @@ def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
 
 def store_problems(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     """Return a message for each bad store, including those of servers that did not reply."""
-    listed = [info for reply in replies for info in reply.servers if info.suspect]
-    found = {info.node: f"{info.name} has a damaged or disputed store" for info in listed}
-    found |= {
-        each.node: each.store_problem and f"{each.name} {each.store_problem}" for each in replies
-    }
-    # Older servers do not compare their states themselves.
-    differing = [
-        f"{one.name} and {other.name} have different states at entry {one.applied}"
-        for one, other in combinations(
-            [each for each in replies if each.state_digest and not each.forks], 2
-        )
-        if (one.cluster_id, one.applied) == (other.cluster_id, other.applied)
-        and one.state_digest != other.state_digest
-    ]
-    return tuple(sorted(filter(None, found.values())) or differing)
+    messages: dict[int, str] = {}
+    for reply in replies:
+        for info in reply.servers:
+            if info.suspect:
+                messages[info.node] = f"{info.name} has a damaged or disputed store"
+    # A server's own report is more recent and more precise than what the others say about it.
+    for reply in replies:
+        if reply.store_problem:
+            messages[reply.node] = f"{reply.name} {reply.store_problem}"
+        else:
+            messages.pop(reply.node, None)
+    if messages:
+        return tuple(sorted(messages.values()))
+    return _differing_states(replies)  # Older servers do not compare their states themselves.
+
+
+def _differing_states(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Return a message for each pair of servers whose states differ after the same entry."""
+    # A fork explains a difference, and has its own message.
+    comparable = [reply for reply in replies if reply.state_digest and not reply.forks]
+    messages = []
+    for one, other in combinations(comparable, 2):
+        is_same_entry = one.cluster_id == other.cluster_id and one.applied == other.applied
+        if is_same_entry and one.state_digest != other.state_digest:
+            messages.append(
+                f"{one.name} and {other.name} have different states at entry {one.applied}"
+            )
+    return tuple(messages)
 
 
 def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     """Return a message for each server whose disk is nearly full."""
     least, most = _LOW_DISK_BYTES
-    return tuple(
-        [
-            f"the disk of {reply.name} is nearly full: {size_text(disk.free_bytes)} of "
-            f"{size_text(disk.total_bytes)} are free. Free up space, because a server stops when "
-            "its disk is full"
-            for reply in replies
-            if (disk := reply.disk) is not None
-            and disk.free_bytes < max(least, min(disk.total_bytes // 10, most))
-        ]
-    )
+    messages = []
+    for reply in replies:
+        disk = reply.disk
+        if disk is None:
+            continue
+        threshold = max(least, min(disk.total_bytes // 10, most))
+        if disk.free_bytes < threshold:
+            messages.append(
+                f"the disk of {reply.name} is nearly full: {size_text(disk.free_bytes)} of "
+                f"{size_text(disk.total_bytes)} are free. Free up space, because a server stops "
+                "when its disk is full"
+            )
+    return tuple(messages)
 
 
 def filling_limits(replies: Sequence[StatusReply]) -> list[LimitUse]:
@@ -430,20 +504,24 @@ def size_text(size: int) -> str:
 def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[str, ...]:
     """Return a message for each server whose limits differ from the limits in `newest`.
 
-    Older servers do not report their limits, so they are skipped.
+    Older servers report neither their clock nor their limits, so they are skipped.
     """
     if not newest.clock_us:
         return ()
-    found = []
+    messages = []
     for reply in replies:
-        is_joining = reply.protocol < Since.LIMIT_CHANGES <= newest.protocol
-        if reply.clock_us and reply.limits != newest.limits and not is_joining:
+        if not reply.clock_us or reply.limits == newest.limits:
+            continue
+        if reply.protocol < Since.LIMIT_CHANGES <= newest.protocol:
+            continue  # The server is still joining, and will get the cluster's limits from the log.
+        takes_part = bool(reply.leader and reply.protocol)
+        if takes_part or newest.log is not None:
+            differs = "has different limits from"
+        else:
             differs = "is excluded because its limits differ from those of"
-            if newest.log is not None or (reply.leader and reply.protocol):
-                differs = "has different limits from"
-            how = differences(newest.limits, reply.limits, f"at {newest.name}", f"at {reply.name}")
-            found.append(f"{reply.name} {differs} {newest.name}: {how}")
-    return tuple(found)
+        how = differences(newest.limits, reply.limits, f"at {newest.name}", f"at {reply.name}")
+        messages.append(f"{reply.name} {differs} {newest.name}: {how}")
+    return tuple(messages)
 
 
 def known_servers(
@@ -453,64 +531,102 @@ def known_servers(
     medium_of: Callable[[Address], str | None] = lambda address: None,
 ) -> tuple[KnownServer, ...]:
     """Convert the client's server table to `KnownServer` values, sorted by name."""
-    found = [
-        KnownServer(
-            each.node,
-            each.name,
-            each.address and host_and_port(each.address),
-            each.role,
-            each.votes,
-            each.lag,
-            0 if each.leaderless_since is None else now - each.leaderless_since,
-            each.role != UNREACHABLE,
-            each.node == current,
-            None if each.source_address is None else medium_of(each.source_address),
-            each.suspect,
+    known = []
+    for server in servers:
+        address = None
+        if server.address is not None:
+            address = host_and_port(server.address)
+        no_quorum_us = 0
+        if server.leaderless_since is not None:
+            no_quorum_us = now - server.leaderless_since
+        transport = None
+        if server.source_address is not None:  # The client has heard from the server itself.
+            transport = medium_of(server.source_address)
+        known.append(
+            KnownServer(
+                node=server.node,
+                name=server.name,
+                address=address,
+                role=server.role,
+                votes=server.votes,
+                lag=server.lag,
+                no_quorum_us=no_quorum_us,
+                reachable=server.role != UNREACHABLE,
+                home=server.node == current,
+                transport=transport,
+                suspect=server.suspect,
+            )
         )
-        for each in servers
-    ]
-    return tuple(sorted(found, key=lambda each: (each.name, each.node)))
+    return tuple(sorted(known, key=lambda server: (server.name, server.node)))
 
 
-def _answered(
-    reply: StatusReply, address: Address | None, commit: int, *, votes: bool, transport: str | None
-) -> ServerStatus:
-    return ServerStatus(
-        reply.node,
-        reply.name,
-        address,
-        reply.role,
-        votes,
-        reply.no_quorum_us,
-        reply.applied,
-        max(0, commit - reply.applied),
-        reply.seq,
-        reply.digest,
-        reply.state_digest,
-        None if reply.disk is None else reply.disk.free_bytes,
-        reply.election,
-        reply.multicast or None,
-        reply.elections or None,
-        reply.multicasts or None,
-        transport=transport,
-    )
+def _answering_servers(
+    replies: Sequence[StatusReply],
+    newest: StatusReply,
+    listed: Mapping[int, ServerInfo],
+    addresses: Mapping[int, Address | None],
+    transports: Mapping[int, str | None],
+) -> list[ServerStatus]:
+    """Return the status of each server that replied. Its vote and lag depend on other replies."""
+    highest_commit = max(reply.commit for reply in replies)
+    voters = {info.node for info in newest.servers if info.votes}
+    servers = []
+    for reply in replies:
+        address = addresses.get(reply.node)
+        if address is None and reply.node in listed:
+            address = listed[reply.node].address
+        servers.append(
+            ServerStatus(
+                node=reply.node,
+                name=reply.name,
+                address=address,
+                role=reply.role,
+                votes=reply.node in voters,
+                no_quorum_us=reply.no_quorum_us,
+                index=reply.applied,
+                lag=max(0, highest_commit - reply.applied),
+                seq=reply.seq,
+                digest=reply.digest,
+                state_digest=reply.state_digest,
+                disk_free_bytes=None if reply.disk is None else reply.disk.free_bytes,
+                election=reply.election,
+                multicast=reply.multicast or None,
+                elections=reply.elections or None,
+                multicasts=reply.multicasts or None,
+                transport=transports.get(reply.node),
+            )
+        )
+    return servers
 
 
-def _silent(info: ServerInfo, role: str) -> ServerStatus:
-    return ServerStatus(
-        info.node,
-        info.name,
-        info.address,
-        role or UNREACHABLE,
-        info.votes,
-        info.no_quorum_us,
-        None,
-        info.lag,
-        None,
-        None,
-        None,
-        answered=False,
-    )
+def _silent_servers(silent: Sequence[ServerInfo], *, is_on_tcp: bool) -> list[ServerStatus]:
+    """Return the status of the servers that did not reply, from what the others report.
+
+    A client on TCP may have no way to a healthy server, so it trusts the reported role. For any
+    other client, a silent server is unreachable.
+    """
+    servers = []
+    for info in silent:
+        role = UNREACHABLE
+        if is_on_tcp and info.role:
+            role = info.role
+        servers.append(
+            ServerStatus(
+                node=info.node,
+                name=info.name,
+                address=info.address,
+                role=role,
+                votes=info.votes,
+                no_quorum_us=info.no_quorum_us,
+                index=None,
+                lag=info.lag,
+                seq=None,
+                digest=None,
+                state_digest=None,
+                answered=False,
+            )
+        )
+    return servers
 
 
 load_older_pickles(globals())

@@ -103,7 +103,8 @@ class CommandStream:
         """Number of times that a command was resent."""
         self._calls = context.calls
         self._nonces = context.nonces or context.random
-        self._timing = timing = context.timing
+        timing = context.timing
+        self._timing = timing
         self._limits = context.limits
         self._name = context.name
         self._unavailable = unavailable
@@ -112,9 +113,13 @@ class CommandStream:
         )
         self.unclaimed = UnclaimedOutcomes(context.calls, context.limits)
         self._waiting: OrderedDict[int, PendingCommand] = OrderedDict()
+        """Commands that have no number yet, by call id, in the order in which to send them."""
         self._window: dict[int, PendingCommand] = {}
+        """Commands that have a number and no reply yet, by number."""
         self._lowest = 1
+        """Lowest number without a reply, or `_next` if the window is empty."""
         self._next = 1
+        """Number that the next new command gets."""
         self._cursor = 1
         """Number of the next command to send. Commands with lower numbers have been sent to the
         current server.
@@ -127,19 +132,25 @@ class CommandStream:
         session.
         """
         self._nonce = self._new_nonce()
+        """Identifies the request to open a session, so that repeating it opens only one."""
         self._open_attempts = 0
         self._open_in_flight = False
         self._reason = ""
+        """The latest reason why a request was not appended, to explain a later timeout."""
         self._resume_at = 0
         self._paused = False
+        """Whether the stream is backing off until `_resume_at`."""
         self._quiet_since = 0
+        """Start of the current wait for a reply."""
         self._timeouts = 0
+        """Number of consecutive timeouts, each of which doubles the next."""
 
     # --- Calls --------------------------------------------------------------------------------
 
     def submit(self, body: bytes, deadline: int, key: str | None, trace: bytes = b"") -> int:
         """Queue a command, and return its call id. Raises InvalidRequest or Overloaded."""
-        limits, size = self._limits, len(body)
+        limits = self._limits
+        size = len(body)
         if not 0 < size <= limits.client_window_bytes:
             raise InvalidRequest(
                 f"The command has {size} bytes, but must have between 1 and "
@@ -219,27 +230,36 @@ class CommandStream:
 
         If `pass_on` is true, the requests ask the server to forward them to the leader.
         """
-        if self._draining or (self._paused and self._pausing(now)):
+        if self._draining:
             return
-        window, waiting, limits = self._window, self._waiting, self._limits
+        if self._paused and self._pausing(now):
+            return
+        window = self._window
+        limits = self._limits
         while True:
+            # Choose a command. After going back, resend the unanswered ones before any new one.
             while self._cursor < self._next and self._cursor not in window:
                 self._cursor += 1
             if self._cursor < self._next:
                 command = window[self._cursor]
-            elif waiting and self._next - self._lowest < limits.session_window:
-                _, command = waiting.popitem(last=False)
+            elif self._waiting and self._next - self._lowest < limits.session_window:
+                _, command = self._waiting.popitem(last=False)
             else:
                 return
-            body, in_flight = command.body, self._bytes_in_flight
-            size = len(body)
-            if in_flight and in_flight + size > limits.client_window_bytes:
-                if not command.number:
+            is_new = not command.number
+
+            # Stop at the byte limit, but always allow one command in flight.
+            size = len(command.body)
+            bytes_before = self._bytes_in_flight
+            if bytes_before and bytes_before + size > limits.client_window_bytes:
+                if is_new:
                     self._queue_first(command)
                 return
+
+            # Record the attempt.
             if self._cursor <= self._lowest:
                 self._quiet_since = now  # Nothing was in flight, so the timeout starts now.
-            if not command.number:
+            if is_new:
                 command.number = self._next
                 window[self._next] = command
                 self._next += 1
@@ -247,13 +267,19 @@ class CommandStream:
                 self.retries += 1
             self._cursor = command.number + 1
             command.attempts += 1
-            if body:
+            if command.body:  # A cancellation cannot apply the command, so it adds no doubt.
                 command.unresolved_attempts |= 1 << command.attempts
             command.bytes_in_flight = size
-            self._bytes_in_flight = in_flight + size
-            number, attempt = command.number, command.attempts
+            self._bytes_in_flight = bytes_before + size
             yield Request(
-                self.session, number, attempt, self._lowest, body, pass_on, b"", command.trace
+                self.session,
+                command.number,
+                command.attempts,
+                self._lowest,
+                command.body,
+                pass_on,
+                b"",
+                command.trace,
             )
 
     def _queue_first(self, command: PendingCommand) -> None:
@@ -264,6 +290,7 @@ class CommandStream:
     # --- Replies ------------------------------------------------------------------------------
 
     def opened(self, message: SessionOpened, now: int) -> None:
+        """Adopt a new session, unless the message is a duplicate or answers an earlier request."""
         if self.session or message.nonce != self._nonce or message.session <= 0:
             return
         self.session = message.session
@@ -279,11 +306,13 @@ class CommandStream:
             return
         self._note_progress(now)
         self._leave_window(command)
-        session, number, result = message.session, message.number, message.result
+        session = message.session
+        number = message.number
+        result = message.result
         if self.unclaimed.callers:
             self.unclaimed.complete(session, number, result)
         if not self._calls.finish(command.id, result, session, number):
-            self.unclaimed.keep(session, number, result)
+            self.unclaimed.keep(session, number, result)  # The caller has stopped waiting.
         if self._draining:
             self._drain()
 
@@ -295,38 +324,46 @@ class CommandStream:
         command = self._window.get(message.number)
         if message.session != self.session or command is None:
             return
-        if not 1 <= message.copy <= command.attempts:
+        attempt = message.copy
+        if not 1 <= attempt <= command.attempts:
             return
-        command.unresolved_attempts &= ~(1 << message.copy)
-        in_flight = command.number < self._cursor
-        latest = message.copy == command.attempts
+        command.unresolved_attempts &= ~(1 << attempt)  # Rule 2.
+        # A reply to an attempt that has been or will be repeated anyway needs no further action.
+        is_awaited = attempt == command.attempts and command.number < self._cursor
         if message.reason == "session_expired":
             self._draining = True
-            if latest and in_flight:
+            if is_awaited:
                 self._leave_expired(command)
-        elif message.reason != "gap":
-            command.reason = self._reason = message.reason
-        if latest and in_flight and message.reason != "session_expired":
-            self._try_again(command, message, now)
+        else:
+            if message.reason != "gap":  # A gap only follows from an earlier command's failure.
+                command.reason = message.reason
+                self._reason = message.reason
+            if is_awaited:
+                self._try_again(command, message, now)
         if self._draining:
             self._drain()
 
     def _try_again(self, command: PendingCommand, message: RequestNotAppended, now: int) -> None:
+        """Go back to resend a command that was not appended, or to cancel it if no retry helps."""
         self._quiet_since = now
-        # Otherwise, a slow leader may still be processing an earlier attempt.
+        # While an attempt is unresolved, a slow leader may still be processing it.
         if not command.unresolved_attempts:
             self._timeouts = 0
         rejection = _FINAL_REJECTIONS.get(message.reason)
         if rejection is not None and command.body:
             self._reject(command, rejection(message.detail))
-            self._go_back(command.number)
+            self._go_back(command.number)  # A cancellation must use up the number (rule 1).
             return
-        self._go_back(self._lowest if message.reason == "gap" else command.number)
+        if message.reason == "gap":  # The server is missing an earlier command.
+            self._go_back(self._lowest)
+        else:
+            self._go_back(command.number)
         self._pause(now)
 
     def _open_not_appended(self, message: RequestNotAppended, now: int) -> None:
+        """Back off after a session was not opened, or fail all commands if no retry can help."""
         if message.number != self._nonce or message.copy != self._open_attempts:
-            return
+            return  # The reply is not about the latest request.
         self._open_in_flight = False
         rejection = _FINAL_REJECTIONS.get(message.reason)
         if rejection is not None:
@@ -361,10 +398,10 @@ class CommandStream:
 
         Sending starts when the current backoff ends, or when `resume` ends it early.
         """
-        pause = pause and self.in_flight
+        was_in_flight = self.in_flight
         self._open_in_flight = False
         self._go_back(self._lowest)
-        if pause:
+        if pause and was_in_flight:
             self._pause(now)
         if self._draining:
             self._drain()
@@ -402,18 +439,23 @@ class CommandStream:
         """Return the time of the next retry or timeout, or None."""
         timeout_at = self.timeout_at()
         if not self._paused or not self.held or self._draining:
-            return timeout_at
-        return self._resume_at if timeout_at is None else min(self._resume_at, timeout_at)
+            return timeout_at  # No command is waiting for a backoff to end.
+        if timeout_at is None:
+            return self._resume_at
+        return min(self._resume_at, timeout_at)
 
     def _pause(self, now: int) -> None:
         self._paused = True
         self._resume_at = now + self._backoff.pause_us()
 
     def _pausing(self, now: int) -> bool:
-        self._paused = self._paused and now < self._resume_at
+        """Return whether the stream is still backing off, and end a backoff that is over."""
+        if now >= self._resume_at:
+            self._paused = False
         return self._paused
 
     def _go_back(self, number: int) -> None:
+        """Treat the commands from `number` on as not in flight, so that `requests` resends them."""
         for later in range(number, self._cursor):
             command = self._window.get(later)
             if command is not None:
@@ -424,6 +466,7 @@ class CommandStream:
     # --- Removing commands --------------------------------------------------------------------
 
     def _cancel(self, command: PendingCommand) -> None:
+        """Drop an unsent command. A sent one stays in the window as a cancellation (rule 1)."""
         self._bytes_held -= len(command.body)
         command.body = b""
         if self._waiting.pop(command.id, None) is not None:
@@ -434,6 +477,7 @@ class CommandStream:
         return OutcomeUnknown(idempotency_key=key)
 
     def _leave_window(self, command: PendingCommand) -> None:
+        """Remove a numbered command that needs no more replies, and advance `_lowest`."""
         del self._window[command.number]
         self.held -= 1
         self._bytes_held -= len(command.body)
@@ -462,6 +506,10 @@ class CommandStream:
             self._end_draining()
 
     def _leave_expired(self, command: PendingCommand) -> None:
+        """Remove a command from an expired session, and keep it for the next one if that is safe.
+
+        It is not safe if an attempt may have been applied: a new session would apply it again.
+        """
         self._leave_window(command)
         self.unclaimed.lose(self.session, command.number)
         if not command.body:
@@ -474,6 +522,7 @@ class CommandStream:
         self._again.append(command)
 
     def _end_draining(self) -> None:
+        """Forget the expired session, and queue its unapplied commands first, in their order."""
         for command in sorted(self._again, key=lambda command: command.id, reverse=True):
             if command.id in self._calls.open:
                 self.held += 1
@@ -527,9 +576,10 @@ class UnclaimedOutcomes:
         caller = OutcomeCall(deadline, session, number, self._calls)
         call = self._calls.enter(caller)
         if result is None:
-            asked = self.callers.get((session, number), [])
-            still = [earlier for earlier in asked if earlier.id in self._calls.open]
-            self.callers[session, number] = [*still, caller]
+            # Drop the calls that have ended, so that repeated lookups cannot grow the list.
+            earlier = self.callers.get((session, number), [])
+            still_waiting = [other for other in earlier if other.id in self._calls.open]
+            self.callers[session, number] = [*still_waiting, caller]
         else:
             self._calls.finish(call, result, session, number)
         return call

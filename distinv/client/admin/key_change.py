@@ -12,10 +12,11 @@ share any key. The rotation that finishes last reports the conflict.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Container, Sequence
-from typing import TypeAlias
+from functools import partial
+from typing import NamedTuple, TypeAlias
 
 from distinv.client.driver import LOGGER
-from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus
+from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus, ServerStatus
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_box
@@ -32,6 +33,17 @@ _STATUS_ATTEMPTS = 3
 
 BuildRequest: TypeAlias = Callable[[int, int], KeyRequest | None]
 """Function that builds the request for a server and request number, or None to skip it."""
+
+
+class _Step(NamedTuple):
+    """What a `KeyRequest` asks one server to do."""
+
+    name: str
+    data: bytes
+
+
+_StepFor: TypeAlias = Callable[[int], _Step | None]
+"""Function that returns the step for a server, or None to skip that server."""
 
 
 class KeyChange:
@@ -55,20 +67,26 @@ class KeyChange:
 
     async def add(self, key: bytes, *, confirmed: bool) -> tuple[str, ...]:
         """Add a key, and return the names of the servers that still lack it."""
-        status = await self._whole_cluster()
-        check_releases(status, has_key=self._has_key)
-        check_add(status, key_print(key), confirmed=confirmed)
-        offers = await self._send_to_all(lambda node: ("offer", b""))
-        publics = {node: answer.public for node, answer in offers.items()}
-        await self._send_to_all(
-            lambda node: ("add", make_box(publics[node], key)) if node in publics else None
-        )
+        fingerprint = key_print(key)
+        before = await self._whole_cluster()
+        check_releases(before, has_key=self._has_key)
+        check_add(before, fingerprint, confirmed=confirmed)
+        # Each server offers a public key, so that a holder of the old key cannot read the new one.
+        offers = await self._send_to_all(lambda node: _Step("offer", b""))
+
+        def add_step(node: int) -> _Step | None:
+            if node not in offers:
+                return None
+            return _Step("add", make_box(offers[node].public, key))
+
+        await self._send_to_all(add_step)
         after = await self._whole_cluster()
         if not confirmed:
-            check_no_concurrent_add(status, after, key_print(key))
-        return tuple(servers_without(after, key_print(key)))
+            check_no_concurrent_add(before, after, fingerprint)
+        return tuple(servers_without(after, fingerprint))
 
     async def use(self, key: str) -> None:
+        """Make all servers encrypt with the key that has this fingerprint."""
         check_use(await self._whole_cluster(), key)
         await self._change("use", key)
 
@@ -93,7 +111,8 @@ class KeyChange:
         await self._change("drop", key)
 
     async def _change(self, step: str, key: str) -> None:
-        answers = await self._send_to_all(lambda node: (step, bytes.fromhex(key)))
+        """Send `use` or `drop` to all servers, and check that it has taken effect everywhere."""
+        answers = await self._send_to_all(lambda node: _Step(step, bytes.fromhex(key)))
         check_done(await self._whole_cluster(), step, key, answers)
 
     async def _whole_cluster(self) -> ClusterStatus:
@@ -106,8 +125,8 @@ class KeyChange:
             status = await self._get_status()
             if all(server.answered for server in status.servers):
                 break
-        running = [each for each in status.servers if each.role != UNREACHABLE]
-        if hidden := [each.name for each in running if not each.answered]:
+        hidden = [server.name for server in _running(status) if not server.answered]
+        if hidden:
             raise Unavailable(
                 "A key change must reach every server, but this client cannot reach "
                 f"{', '.join(hidden)}. Run the command on a server's machine, or list a tunnel to "
@@ -115,9 +134,7 @@ class KeyChange:
             )
         return status
 
-    async def _send_to_all(
-        self, what: Callable[[int], tuple[str, bytes] | None]
-    ) -> dict[int, KeyAnswer]:
+    async def _send_to_all(self, step_for: _StepFor) -> dict[int, KeyAnswer]:
         """Send one step of a key rotation to every reachable server, and repeat until all have
         answered.
 
@@ -126,27 +143,34 @@ class KeyChange:
         """
         answers: dict[int, KeyAnswer] = {}
         while True:
+            # Read the status again in each round, because a server may have joined meanwhile.
             status = await self._whole_cluster()
             missing = {
                 server.node: server.name
-                for server in status.servers
-                if server.role != UNREACHABLE and server.node not in answers and what(server.node)
+                for server in _running(status)
+                if server.node not in answers and step_for(server.node) is not None
             }
             if not missing:
                 check_answers([*answers.values()])
                 return answers
-
-            def build_request(
-                node: int, number: int, among: dict[int, str] = missing
-            ) -> KeyRequest | None:
-                chosen = what(node) if node in among else None
-                return None if chosen is None else KeyRequest(number, *chosen)
-
             try:
-                answers |= {answer.node: answer for answer in await self._poll(build_request)}
+                new_answers = await self._poll(partial(_build_request, step_for, missing))
             except Unavailable:
                 names = ", ".join(missing.values())
                 raise Unavailable(f"{names} did not answer. Run the command again.") from None
+            answers |= {answer.node: answer for answer in new_answers}
+
+
+def _build_request(
+    step_for: _StepFor, missing: Container[int], node: int, number: int
+) -> KeyRequest | None:
+    """Build the request for a server, or return None if it has already answered or is skipped."""
+    if node not in missing:
+        return None
+    step = step_for(node)
+    if step is None:
+        return None
+    return KeyRequest(number, step.name, step.data)
 
 
 # --- Checks against locking out a server or a client ------------------------------------------
@@ -159,13 +183,7 @@ def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container
     rotation has since undone the step on any of them. Raises Unavailable if a server missed the
     step.
     """
-    found = _find(status, key)
-    having = frozenset[int]() if found is None else found.having
-    sealing = frozenset[int]() if found is None else found.sealing
-    if step == "drop":
-        left = [server for server in status.servers if server.node in having]
-    else:
-        left = [server for server in status.servers if server.node not in sealing]
+    left = _servers_before_step(status, step, key)
     if any(server.node in applied_by and server.role != UNREACHABLE for server in left):
         raise InvalidRequest(
             "someone else changed the keys at the same time and undid your change; run `distinv "
@@ -179,14 +197,25 @@ def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container
         )
 
 
+def _servers_before_step(status: ClusterStatus, step: str, key: str) -> list[ServerStatus]:
+    """Return the servers that still have a dropped key, or do not yet encrypt with a used one."""
+    found = _find(status, key)
+    if step == "drop":
+        having = frozenset[int]() if found is None else found.having
+        return [server for server in status.servers if server.node in having]
+    sealing = frozenset[int]() if found is None else found.sealing
+    return [server for server in status.servers if server.node not in sealing]
+
+
 def check_releases(status: ClusterStatus, *, has_key: bool) -> None:
     """Raise InvalidRequest if a server's release does not support multiple keys."""
-    able = {node for key in status.keys for node in key.having}
-    there = [each for each in status.servers if each.role != UNREACHABLE]
-    earlier = [each.name for each in there if has_key and each.node not in able]
-    if earlier:
+    if not has_key:
+        return  # Without encryption, no server reports a key, whatever its release.
+    reporting_keys = {node for key in status.keys for node in key.having}
+    too_old = [server.name for server in _running(status) if server.node not in reporting_keys]
+    if too_old:
         raise InvalidRequest(
-            f"{', '.join(earlier)}: the installed release supports only one key; upgrade distinv "
+            f"{', '.join(too_old)}: the installed release supports only one key; upgrade distinv "
             "there first"
         )
 
@@ -194,7 +223,7 @@ def check_releases(status: ClusterStatus, *, has_key: bool) -> None:
 def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
     """Raise InvalidRequest if adding the key would start a second rotation."""
     if len(status.keys) > 1 and _find(status, key) is None and not confirmed:
-        having = " and ".join([each.fingerprint for each in status.keys])
+        having = " and ".join(_fingerprints(status))
         raise InvalidRequest(
             f"another key change is not finished: the servers have {having}. Finish that change "
             "with `distinv key use` and `distinv key drop`, or pass --yes to add one more key "
@@ -204,8 +233,8 @@ def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
 
 def check_no_concurrent_add(before: ClusterStatus, after: ClusterStatus, key: str) -> None:
     """Raise InvalidRequest if another key was added concurrently with this one."""
-    known = {key, *[each.fingerprint for each in before.keys]}
-    others = [each.fingerprint for each in after.keys if each.fingerprint not in known]
+    expected = {key, *_fingerprints(before)}
+    others = [fingerprint for fingerprint in _fingerprints(after) if fingerprint not in expected]
     if others:
         raise InvalidRequest(
             f"someone else added the key {' and '.join(others)} while you were adding {key}; "
@@ -222,8 +251,9 @@ def check_use(status: ClusterStatus, key: str) -> None:
         )
     lacking = servers_without(status, key)
     if lacking:
+        verb = "does" if len(lacking) == 1 else "do"
         raise InvalidRequest(
-            f"{_names(lacking)} not have the key {key} yet; run `distinv key add` first"
+            f"{', '.join(lacking)} {verb} not have the key {key} yet; run `distinv key add` first"
         )
 
 
@@ -238,7 +268,7 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
     """Raise InvalidRequest if the key is unknown, or a server or client still needs it."""
     found = _find(status, key)
     if found is None:
-        having = ", ".join([each.fingerprint for each in status.keys]) or "none"
+        having = ", ".join(_fingerprints(status)) or "none"
         raise InvalidRequest(f"no server has the key {key}; their keys are: {having}")
     if len(status.keys) == 1:
         raise InvalidRequest(
@@ -252,9 +282,7 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
             f"{', '.join(unreachable)} cannot be reached, and {key} may be the only key there: "
             f"{_UNREACHABLE_ADVICE}"
         )
-    others = {node for each in status.keys if each is not found for node in each.having}
-    alone = [server.name for server in status.servers if server.node not in others]
-    if alone:
+    if alone := _servers_with_no_other_key(status, found):
         raise InvalidRequest(
             f"{key} is the only key on {', '.join(alone)}; run `distinv key add` with another "
             "key first"
@@ -271,20 +299,33 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
         )
 
 
+def _servers_with_no_other_key(status: ClusterStatus, dropped: KeyStatus) -> list[str]:
+    """Return the names of the servers that would have no key left."""
+    having_another: set[int] = set()
+    for key in status.keys:
+        if key is not dropped:
+            having_another |= key.having
+    return [server.name for server in status.servers if server.node not in having_another]
+
+
 def check_answers(answers: Sequence[KeyAnswer]) -> None:
     """Raise InvalidRequest if any server rejected the step."""
-    rejections = [f"{each.server_name}: {each.refusal}" for each in answers if each.refusal]
+    rejections = [f"{answer.server_name}: {answer.refusal}" for answer in answers if answer.refusal]
     if rejections:
         raise InvalidRequest("; ".join(rejections))
+
+
+def _fingerprints(status: ClusterStatus) -> list[str]:
+    return [key.fingerprint for key in status.keys]
+
+
+def _running(status: ClusterStatus) -> list[ServerStatus]:
+    return [server for server in status.servers if server.role != UNREACHABLE]
 
 
 def _unreachable(status: ClusterStatus) -> list[str]:
     return [server.name for server in status.servers if server.role == UNREACHABLE]
 
 
-def _find(status: ClusterStatus, key: str) -> KeyStatus | None:
-    return next((each for each in status.keys if each.fingerprint == key), None)
-
-
-def _names(names: Sequence[str]) -> str:
-    return f"{', '.join(names)} {'does' if len(names) == 1 else 'do'}"
+def _find(status: ClusterStatus, fingerprint: str) -> KeyStatus | None:
+    return next((key for key in status.keys if key.fingerprint == fingerprint), None)

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from ipaddress import ip_address
+from typing import NamedTuple
 
 from distinv._util.hosts import format_address
 from distinv.client.context import Context
@@ -33,6 +34,14 @@ _ROUNDS_WITHOUT_BALANCER = 3
 _CONNECTIONS_MAX = 64
 """Maximum number of connections, in addition to one for each known server."""
 _LISTED_MAX = 5
+
+
+class _Redial(NamedTuple):
+    """The backoff for connections to one address."""
+
+    not_before: int
+    pause_us: int
+    """The interval that led to `not_before`."""
 
 
 class Dialer:
@@ -56,15 +65,16 @@ class Dialer:
         self._discover = discover
         self._table = table
         self._named: Sequence[Address] = ()
+        """The addresses that the user or the discovery plugin has given."""
         self.has_dialed = False
         self._open: dict[Dialed, int] = {}
         """Time at which to close each connection, unless it is in use by then."""
         self._silent_addresses: dict[Address, int] = {}
+        """Time of the first unanswered request to each address."""
         self._silent_servers: dict[NodeId, int] = {}
         """Times of the first unanswered request, as in `_silent_addresses`."""
         self._retry_udp_at: dict[Address, int] = {}
-        self._backoff: dict[Address, tuple[int, int]] = {}
-        """Earliest time of the next connection to an address, and the current interval."""
+        self._backoff: dict[Address, _Redial] = {}
         self._entrances: dict[Address, NodeId | None] = {}
         """Named addresses that answer on TCP, with their server, or None if there were several."""
         self._wanted: dict[NodeId, None] = {}
@@ -91,6 +101,11 @@ class Dialer:
     def uses_tcp(self) -> bool:
         """Whether the client reaches any server over TCP."""
         return any(self.is_tcp(server.source_address) for server in self._table.all())
+
+    @property
+    def _has_balancer(self) -> bool:
+        """Whether a named address has led to more than one server."""
+        return None in self._entrances.values()
 
     @property
     def _patience_us(self) -> int:
@@ -120,7 +135,12 @@ class Dialer:
         places = ", ".join(map(format_address, self._named[:_LISTED_MAX]))
         if len(self._named) > _LISTED_MAX:
             places += f" and {len(self._named) - _LISTED_MAX} more"
-        media = "TCP" if not self._falls_back else "UDP and TCP" if self.has_dialed else "UDP"
+        if not self._falls_back:
+            media = "TCP"
+        elif self.has_dialed:
+            media = "UDP and TCP"
+        else:
+            media = "UDP"
         return f" Tried {places} over {media}."
 
     # --- Requests that the router has sent ----------------------------------------------------
@@ -128,30 +148,42 @@ class Dialer:
     def on_search(self, targets: Sequence[Address], now: int, *, is_urgent: bool) -> None:
         """Record a `Discover` to each target. `is_urgent` means that no server is usable."""
         self._named = targets
-        self._entrances = {at: node for at, node in self._entrances.items() if at in targets}
-        self._backoff = {
-            at: times for at, times in self._backoff.items() if now < times[0] + times[1]
-        }
+        self._forget_outdated(now)
         sources = [server.source_address for server in self._table.all()]
         connections = [source for source in sources if type(source) is Dialed]
         connected = dict.fromkeys(map(host_and_port, connections))
         for address in targets:
+            # An address with a working connection need not answer this search.
             if is_urgent or address not in connected:
                 self._silent_addresses.setdefault(address, now)
-        for connection in connections if is_urgent else ():
-            self._seek(connection, now)
-        for address in connected if self._falls_back else ():
-            if address not in targets:
-                self._seek(address, now)  # UDP may work again.
+        if is_urgent:  # The search itself does not use the dialer's connections.
+            for connection in connections:
+                self._seek(connection, now)
+        if self._falls_back:
+            for address in connected:
+                if address not in targets:
+                    self._seek(address, now)  # UDP may work again.
         self._wake_by(now + self._delay_us)
+
+    def _forget_outdated(self, now: int) -> None:
+        """Drop the entrances that are no longer named, and the backoffs that have gone unused."""
+        self._entrances = {
+            address: node for address, node in self._entrances.items() if address in self._named
+        }
+        self._backoff = {
+            address: redial
+            for address, redial in self._backoff.items()
+            if now < redial.not_before + redial.pause_us
+        }
 
     def on_ping(self, server: Server, now: int, *, is_urgent: bool) -> None:
         """Record that the client needs an answer from `server`."""
         self._is_urgent = is_urgent
         if self.is_tcp(server.address) and not self._endpoint.connected(server.node):
             assert server.address is not None
-            self._seek(server.address, now)
+            self._seek(server.address, now)  # On TCP, a handshake must wait for a beacon.
         if server.source_address is None and self._entrances:
+            # The client is on TCP and has never heard from this server, so waiting is pointless.
             self._reach(server, now)
         else:
             self._silent_servers.setdefault(server.node, now)
@@ -159,8 +191,9 @@ class Dialer:
 
     def on_poll(self) -> None:
         """Allow an immediate exploration, because a poll needs every server."""
-        for server in self._table.all() if None in self._entrances.values() else ():
-            server.explored_at = None
+        if self._has_balancer:
+            for server in self._table.all():
+                server.explored_at = None
 
     # --- Answers ------------------------------------------------------------------------------
 
@@ -171,15 +204,19 @@ class Dialer:
             self._setup_us = min(now - address.opened_at, self._timing.client_read_us)
         self._note_answer(node, address, now)
         server = self._table.get(node)
-        known = None if server is None else server.source_address
-        if server is not None and known is not None and known != address:
-            if self.is_tcp(address) and not self._seems_lost(server, address, now):
-                return known
-            if self._endpoint.connected(node) and (self.is_tcp(address) or self.is_tcp(known)):
-                # The link moves once the server has answered at the new address.
-                self._endpoint.connect(node, address, now)
-                server.beacon_at = now
-                return known
+        if server is None or server.source_address is None:
+            return address
+        known = server.source_address
+        if known == address:
+            return address
+        if self.is_tcp(address) and not self._seems_lost(server, address, now):
+            return known  # Do not leave an address that works for a connection.
+        involves_tcp = self.is_tcp(address) or self.is_tcp(known)
+        if involves_tcp and self._endpoint.connected(node):
+            # The link moves once the server has answered at the new address.
+            self._endpoint.connect(node, address, now)
+            server.beacon_at = now
+            return known
         return address
 
     def on_located(self, server: Server, address: Address, now: int) -> None:
@@ -189,28 +226,40 @@ class Dialer:
         self._wanted.pop(server.node, None)
         if self._falls_back and type(address) is Dialed:
             # Perhaps UDP works, and only a few datagrams were lost.
-            self._retry_udp_at[host_and_port(address)] = time = now + self._timing.client_answer_us
-            self._wake_by(time)
+            retry_at = now + self._timing.client_answer_us
+            self._retry_udp_at[host_and_port(address)] = retry_at
+            self._wake_by(retry_at)
 
     def _note_answer(self, node: NodeId, address: Address, now: int) -> None:
+        """Record that `node` has answered at an address, which is therefore no longer silent."""
         place = host_and_port(address)
         self._silent_addresses.pop(place, None)
         self._backoff.pop(place, None)
-        if not self.is_tcp(address):
-            self._entrances.pop(place, None)
-            for connection in [each for each in self._open if host_and_port(each) == place]:
-                self._close_if_unused(connection, now)
+        if self.is_tcp(address):
+            self._note_tcp_answer(node, address, now)
             return
+        # UDP works, so the connections to this address are no longer needed.
+        self._entrances.pop(place, None)
+        for connection in [*self._open]:
+            if host_and_port(connection) == place:
+                self._close_if_unused(connection, now)
+
+    def _note_tcp_answer(self, node: NodeId, address: Address, now: int) -> None:
+        """Learn where a named address leads, and end a round whose connections have answered."""
         self._busy_until = now + self._patience_us
-        if place in self._named and self._entrances.setdefault(place, node) != node:
-            self._entrances[place] = None
-        if type(address) is Dialed:
-            self._check_at(address, now + self._patience_us)
-            if address in self._round:
-                del self._round[address]
-                if not self._round:
-                    self._round_ends_at = now
-                    self._wake_by(now)
+        place = host_and_port(address)
+        if place in self._named:
+            earlier = self._entrances.setdefault(place, node)
+            if earlier != node:
+                self._entrances[place] = None  # The address belongs to a load balancer.
+        if type(address) is not Dialed:
+            return
+        self._check_at(address, now + self._patience_us)
+        if address in self._round:
+            del self._round[address]
+            if not self._round:
+                self._round_ends_at = now
+                self._wake_by(now)
 
     def _seems_lost(self, server: Server, address: Address, now: int) -> bool:
         """Return whether a server has been silent at its old address since before the client
@@ -228,27 +277,36 @@ class Dialer:
     # --- Timers -------------------------------------------------------------------------------
 
     def on_deadline(self, now: int) -> None:
+        """Run every timer that is due. `_has_come` schedules the others again."""
         self.due_at = None
-        for address, since in [*self._silent_addresses.items()]:
-            if self._has_come(since + self._delay_us, now):
-                del self._silent_addresses[address]
-                self._redial(address, now)
-        for node, since in [*self._silent_servers.items()]:
-            server = self._table.get(node)
-            if server is None or server.seen_since(since) or server.beacon_at >= since:
-                del self._silent_servers[node]
-            elif self._has_come(since + self._delay_us, now):
-                del self._silent_servers[node]
-                self._reach(server, now)
-        for address, time in [*self._retry_udp_at.items()]:
-            if self._has_come(time, now):
+        self._redial_silent_addresses(now)
+        self._reach_silent_servers(now)
+        for address, retry_at in [*self._retry_udp_at.items()]:
+            if self._has_come(retry_at, now):
                 del self._retry_udp_at[address]
                 self._seek(address, now)
         if self._wanted and self._has_come(self._round_ends_at, now):
             self._next_round(now)
-        for connection, time in [*self._open.items()]:
-            if self._has_come(time, now):
+        for connection, close_at in [*self._open.items()]:
+            if self._has_come(close_at, now):
                 self._close_if_unused(connection, now)
+
+    def _redial_silent_addresses(self, now: int) -> None:
+        """Connect to each address that has not answered a search in time."""
+        for address, since in [*self._silent_addresses.items()]:
+            if self._has_come(since + self._delay_us, now):
+                del self._silent_addresses[address]
+                self._redial(address, now)
+
+    def _reach_silent_servers(self, now: int) -> None:
+        """Look for another way to each server that has not answered a ping in time."""
+        for node, since in [*self._silent_servers.items()]:
+            server = self._table.get(node)
+            if server is None or server.seen_since(since) or server.beacon_at >= since:
+                del self._silent_servers[node]  # The server is gone, or has answered.
+            elif self._has_come(since + self._delay_us, now):
+                del self._silent_servers[node]
+                self._reach(server, now)
 
     def _has_come(self, time: int, now: int) -> bool:
         """Return whether `time` has come. If not, schedule a deadline for it."""
@@ -264,80 +322,106 @@ class Dialer:
 
     def _reach(self, server: Server, now: int) -> None:
         """Try every way to a server that does not answer."""
-        source, reported = server.source_address, server.reported_address
-        if source is not None:
-            self._redial(host_and_port(source), now)
-        if reported is not None and self._falls_back:
-            self._redial(reported, now)
-        if self._may_be_behind_balancer(server, now) and server.node not in self._wanted:
-            if not self._wanted:
+        if server.source_address is not None:
+            self._redial(host_and_port(server.source_address), now)
+        if server.reported_address is not None and self._falls_back:
+            self._redial(server.reported_address, now)
+        if self._should_explore_for(server, now) and server.node not in self._wanted:
+            if not self._wanted:  # Start an exploration.
                 self._round_ends_at = now
                 self._wake_by(now)
             self._wanted[server.node] = None
-            self._rounds = 0
+            self._rounds = 0  # Each wanted server gets the full number of rounds.
 
-    def _may_be_behind_balancer(self, server: Server, now: int) -> bool:
-        entrances, source = self._entrances, server.source_address
-        if not entrances or (server.role == "unreachable" and not self._is_urgent):
+    def _should_explore_for(self, server: Server, now: int) -> bool:
+        """Return whether more connections to the named addresses may lead to `server`."""
+        if not self._entrances:
             return False
-        has_balancer = None in entrances.values()
-        if server.explored_at is not None:
-            is_soon = has_balancer or self._is_urgent
-            pause_us = self._timing.beacon_us if is_soon else self._timing.link_idle_us
-            if now < server.explored_at + pause_us:
-                return False
-        if source is not None:
-            return entrances.get(host_and_port(source), server.node) is None
-        return has_balancer or server.reported_address not in self._named
+        if server.role == "unreachable" and not self._is_urgent:
+            return False  # The cluster reports it as down, and the client can do without it.
+        if self._was_explored_recently(server, now):
+            return False
+        if server.source_address is not None:
+            # The client has reached the server before. Explore only if that was through a balancer.
+            place = host_and_port(server.source_address)
+            return place in self._entrances and self._entrances[place] is None
+        # An entrance may be a balancer that has shown only one server so far. That is no reason to
+        # explore for a server whose own address is named.
+        return self._has_balancer or server.reported_address not in self._named
+
+    def _was_explored_recently(self, server: Server, now: int) -> bool:
+        """Return whether it is too early to repeat an exploration that did not find `server`."""
+        if server.explored_at is None:
+            return False
+        if self._has_balancer or self._is_urgent:
+            pause_us = self._timing.beacon_us
+        else:
+            pause_us = self._timing.link_idle_us
+        return now < server.explored_at + pause_us
 
     def _next_round(self, now: int) -> None:
-        table = self._table
+        """Open the connections of an exploration's next round, or give up if it has none left."""
         self._round.clear()
         for address, node in self._entrances.items():
-            server = None if node is None else table.get(node)
-            if server is not None and server.reported_address == address:
-                continue  # The address is the server's own.
-            if self._rounds < (_ROUNDS_MAX if node is None else _ROUNDS_WITHOUT_BALANCER):
-                for _ in range(max(3, len(table))):
-                    if (connection := self._dial(address, now)) is not None:
-                        self._round[connection] = None
+            if not self._deserves_round(address, node):
+                continue
+            for _ in range(max(3, len(self._table))):
+                connection = self._dial(address, now)
+                if connection is not None:
+                    self._round[connection] = None
         self._rounds += 1
         if self._round:
             self._round_ends_at = now + self._patience_us
             self._wake_by(self._round_ends_at)
             return
-        for server in table.all():
+        for server in self._table.all():
             if server.node in self._wanted:
                 server.explored_at = now
         self._wanted.clear()
 
+    def _deserves_round(self, entrance: Address, node: NodeId | None) -> bool:
+        """Return whether to connect again to an entrance that has led only to `node`, if any."""
+        if node is None:
+            return self._rounds < _ROUNDS_MAX
+        server = self._table.get(node)
+        if server is not None and server.reported_address == entrance:
+            return False  # The address is the server's own, so it leads to no other.
+        return self._rounds < _ROUNDS_WITHOUT_BALANCER
+
     def _redial(self, address: Address, now: int) -> None:
         """Open another connection to a silent address, with exponential backoff."""
-        after, pause_us = self._backoff.get(address, (now, self._timing.client_ping_us // 2))
-        if now < after:
+        first = _Redial(not_before=now, pause_us=self._timing.client_ping_us // 2)
+        redial = self._backoff.get(address, first)
+        if now < redial.not_before:
             return
         if self._falls_back:
             self._seek(address, now)  # A server that has just started should be found on UDP.
         self._dial(address, now)
-        pause_us = min(2 * pause_us, self._timing.client_backoff_ceiling_us)
-        self._backoff[address] = now + pause_us, pause_us
+        pause_us = min(2 * redial.pause_us, self._timing.client_backoff_ceiling_us)
+        self._backoff[address] = _Redial(now + pause_us, pause_us)
 
     def _dial(self, address: Address, now: int) -> Dialed | None:
+        """Open a connection, closing the oldest unused one at the limit. Return None if full."""
         if len(self._open) >= _CONNECTIONS_MAX + len(self._table):
-            unused = [each for each in self._open if not self._is_used(each)]
-            if not unused or unused[0].opened_at == now:
+            unused = [connection for connection in self._open if not self._is_used(connection)]
+            if not unused:
                 return None
-            self._close_if_unused(unused[0], now)
+            oldest = unused[0]
+            if oldest.opened_at == now:
+                return None  # It has had no chance to answer.
+            self._close_if_unused(oldest, now)
         self.has_dialed = True
         connection = Dialed(address, now)
         self._check_at(connection, now + self._timing.client_read_us)
-        self._seek(connection, now)
+        self._seek(connection, now)  # The driver connects when it sends the first datagram.
         return connection
 
     def _seek(self, address: Address, now: int) -> None:
+        """Ask whichever server is at `address` for a beacon."""
         self._endpoint.send_to(address, self._discover, now)
 
     def _check_at(self, connection: Dialed, time: int) -> None:
+        """Keep a connection open until `time`, and close it then unless it is in use."""
         self._open[connection] = time
         self._wake_by(time)
 

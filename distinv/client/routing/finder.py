@@ -74,21 +74,26 @@ class Finder:
             return incoming.peer not in self.forked
         if self.dialer.is_stray(incoming.address):
             return False
-        self.problems.foreign(incoming.address, beacon.cluster_id)
-        if len(self._duplicate_clusters) < self._context.limits.servers_max:
-            self._duplicate_clusters.setdefault(beacon.cluster_id, now)
-        if is_connected:
-            return False
-        if self._is_bound():
-            # A cluster that ran at the same time as the client's own cannot be a restore of it.
-            if self._duplicate_clusters.get(beacon.cluster_id, now) >= self.seen_at:
-                self.problems.on_new_cluster(incoming.address)
-            return False
-        if not self._all_servers_silent(now):
+        self._note_other_cluster(incoming, beacon, now, is_connected=is_connected)
+        if is_connected or self._is_bound() or not self._all_servers_silent(now):
             return False
         endpoint.cluster_id = beacon.cluster_id
         self._forget_cluster(now)
         return True
+
+    def _note_other_cluster(
+        self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool
+    ) -> None:
+        """Record a cluster with the same name and another id, so that errors can mention it."""
+        self.problems.foreign(incoming.address, beacon.cluster_id)
+        if len(self._duplicate_clusters) < self._context.limits.servers_max:
+            self._duplicate_clusters.setdefault(beacon.cluster_id, now)
+        if is_connected or not self._is_bound():
+            return
+        # A cluster that ran at the same time as the client's own cannot be a restore of it.
+        first_seen_at = self._duplicate_clusters.get(beacon.cluster_id, now)
+        if first_seen_at >= self.seen_at:
+            self.problems.on_new_cluster(incoming.address)
 
     def record(self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool) -> Server:
         """Enter the sender of an admitted beacon in the table, and open a link to it."""
@@ -115,8 +120,8 @@ class Finder:
         """
         if now - self.lost_at < self._timing.client_ping_us:
             return False
-        at = self._endpoint.address_of(server.node)
-        return at != server.source_address and not server.seen_since(self.lost_at)
+        linked_at = self._endpoint.address_of(server.node)
+        return linked_at != server.source_address and not server.seen_since(self.lost_at)
 
     def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
         """Leave a dissolved cluster. Call this only while there is no current server.
@@ -132,6 +137,7 @@ class Finder:
             self._forget_cluster(now)
 
     def _all_servers_silent(self, now: int) -> bool:
+        """Return whether the client's own servers have been silent long enough to give them up."""
         since = now - self._timing.suspect_ceiling_us
         if self.lost_at > since:
             return False
@@ -159,6 +165,7 @@ class Finder:
             self.search_at = min(self.search_at, self._searched_at + self._timing.client_ping_us)
 
     def search_soon(self, now: int) -> None:
+        """Search at once, but no sooner than half a ping interval after the last search."""
         self._search_backoff.failures = 0
         self.search_at = now
         if self._searched_at is not None:
@@ -189,26 +196,35 @@ class Finder:
             # Retry the servers that had a different history. Their data may have been restored in
             # the meantime.
             since = now - self._timing.beacon_us
-            self.forked = {node: at for node, at in self.forked.items() if at > since}
+            self.forked = {node: time for node, time in self.forked.items() if time > since}
 
     def ping(self, node: NodeId, now: int, *, is_urgent: bool) -> int | None:
         """Ping a server. If the server is reported to have moved, also try its new address.
 
         Return the ping's number, or None if there is no link to the server yet.
         """
-        endpoint, server = self._endpoint, self.table.get(node)
-        connected = endpoint.connected(node)
-        if server is not None and self.dialer.is_active:
-            self.dialer.on_ping(server, now, is_urgent=is_urgent)
-        if server is not None and server.reported_address is not None:
-            asked = endpoint.address_of(node) if connected else server.address
-            if server.reported_address != asked and now >= server.seek_after:
-                server.seek_after = now + self._timing.client_ping_us // 2
-                endpoint.send_to(server.reported_address, self._seek, now)
-        if connected:
+        endpoint = self._endpoint
+        server = self.table.get(node)
+        is_linked = endpoint.connected(node)
+        if server is not None:
+            if self.dialer.is_active:
+                self.dialer.on_ping(server, now, is_urgent=is_urgent)
+            self._try_reported_address(server, now, is_linked=is_linked)
+        if is_linked:
             self._pings += 1
             endpoint.send_now(node, encode(Ping(self._pings)), now)
             return self._pings
+        # A handshake serves as the ping. On TCP, it must wait for a beacon; see `dialer`.
         if server is not None and server.address and not self.dialer.is_tcp(server.address):
             endpoint.connect(node, server.address, now)
         return None
+
+    def _try_reported_address(self, server: Server, now: int, *, is_linked: bool) -> None:
+        """Ask for a beacon where the others see a server, if the ping goes somewhere else."""
+        reported = server.reported_address
+        if reported is None:
+            return
+        pinged = self._endpoint.address_of(server.node) if is_linked else server.address
+        if reported != pinged and now >= server.seek_after:
+            server.seek_after = now + self._timing.client_ping_us // 2
+            self._endpoint.send_to(reported, self._seek, now)

@@ -41,7 +41,8 @@ class Nearest:
         server can answer pings and still ignore requests.
         """
         if avoid is not None:
-            self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us
+            self._avoid = avoid
+            self._avoid_until = now + self._timing.client_deadline_us
         elif now >= self._avoid_until:
             self._avoid = None
         self._left = _PINGS
@@ -53,7 +54,7 @@ class Nearest:
         self._left -= 1
         self.due_at = now + self._timing.client_ping_us if self._left >= 0 else None
         oldest = now - _PINGS * self._timing.client_ping_us
-        self._sent = {number: at for number, at in self._sent.items() if at >= oldest}
+        self._sent = {number: time for number, time in self._sent.items() if time >= oldest}
         return self.due_at is not None
 
     def on_ping(self, number: int, now: int) -> None:
@@ -61,20 +62,26 @@ class Nearest:
             self._sent[number] = now
 
     def on_pong(self, server: Server, number: int, now: int) -> None:
+        """Keep a server's shortest round trip, and give it a rank on its first answer."""
         sent_at = self._sent.pop(number, None)
-        if sent_at is not None:
-            took_us = max(1, now - sent_at)
-            server.round_trip_us = min(server.round_trip_us or took_us, took_us)
-            server.rank = server.rank or self._random.random()
+        if sent_at is None:
+            return
+        took_us = max(1, now - sent_at)  # 0 means that there is no measurement.
+        if not server.round_trip_us or took_us < server.round_trip_us:
+            server.round_trip_us = took_us
+        if not server.rank:
+            server.rank = self._random.random()
 
     def choose(self, servers: Sequence[Server]) -> Server | None:
-        serving = [
-            server
-            for server in servers
-            if server.follows and server.round_trip_us and server.seen_since(self._began)
-            if server.node != self._avoid
-        ]
+        """Return the highest-ranked of the usable servers that are about as near as the nearest."""
+        serving = [server for server in servers if self._is_usable(server)]
         nearest_us = min([server.round_trip_us for server in serving], default=0)
         most_us = nearest_us * 3 // 2 + self._timing.client_near_us
         near = [server for server in serving if server.round_trip_us <= most_us]
         return max(near, key=lambda server: server.rank, default=None)
+
+    def _is_usable(self, server: Server) -> bool:
+        """Return whether a server accepts commands, is measured, and has answered in this round."""
+        if server.node == self._avoid or not server.follows or not server.round_trip_us:
+            return False
+        return server.seen_since(self._began)

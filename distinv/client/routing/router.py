@@ -133,24 +133,28 @@ class Router:
 
     @property
     def _is_leader_hidden(self) -> bool:
-        leader = None if self.table.leader is None else self.table.get(self.table.leader)
+        """Whether the client has searched for a way to the leader, and has found none."""
+        leader = self._leader
         return leader is not None and leader.is_hidden
+
+    @property
+    def _leader(self) -> Server | None:
+        return None if self.table.leader is None else self.table.get(self.table.leader)
 
     @property
     def _unreachable_leader(self) -> Server | None:
         """The leader, if this client cannot reach it. Otherwise None."""
-        leader = self.table.leader
-        return (
-            self.table.get(leader) if leader is not None and leader == self._unreachable else None
-        )
+        if self.table.leader != self._unreachable:
+            return None
+        return self._leader
 
     @property
     def connection_state(self) -> ConnectionState:
-        table, current = self.table, self._current_server
-        named = None if self.leaderless or table.leader is None else table.get(table.leader)
-        return ConnectionState(
-            current, named, current is not None and current is named, self._nearest is not None
-        )
+        current = self._current_server
+        leader = None if self.leaderless else self._leader
+        is_at_leader = current is not None and current is leader
+        is_shared_log = self._nearest is not None
+        return ConnectionState(current, leader, is_at_leader, is_shared_log)
 
     def cut_off(self, now: int) -> bool:
         """Return whether the leader is up, but this client cannot reach it.
@@ -159,41 +163,51 @@ class Router:
         server keeps following it, or sooner if the client has found no way to that server at all.
         The current server must then forward requests to the leader.
         """
-        leader = None if self._unreachable is None else self._unreachable_leader
+        if self._unreachable is None:
+            return False
+        leader = self._unreachable_leader
         if leader is None or leader.node == self.current or self.leaderless:
             return False
         return leader.is_hidden or now - self._unreachable_since >= self._silence.timeout_us
 
     def probes(self) -> list[Address]:
         """Return the addresses to probe. Report closed ports to `on_connection_refused`."""
-        asked, self._probes = self._probes, []
-        return asked
+        addresses = self._probes
+        self._probes = []
+        return addresses
 
     # --- Incoming messages and events ---------------------------------------------------------
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
+        """Learn of a server and its leader from a beacon, if it is of this client's cluster."""
         if not self._finder.admits(incoming, beacon, now, is_connected=self.current is not None):
             return
         if self.dialer.is_active:
             self._displace_others(incoming.peer, incoming.address, now)
         server = self._finder.record(incoming, beacon, now, is_connected=self.current is not None)
-        if self._nearest is None and beacon.role in ("relay", "waiting") and beacon.cluster_id:
+        uses_shared_log = beacon.role in ("relay", "waiting") and beacon.cluster_id != 0
+        if uses_shared_log and self._nearest is None:
             self._nearest = Nearest(self._random, self._timing)
         if beacon.leader:
             self._learn_leader(beacon.leader, beacon.leader_address, beacon.ballot, now)
-        if incoming.fresh:
+        if incoming.fresh:  # A replayed beacon does not prove that its sender is alive.
             self.on_alive(server, now)
 
     def _displace_others(self, node: NodeId, address: Address, now: int) -> None:
         """Stop using a TCP address for other servers, because it now leads to `node`."""
-        for other in self.table.all() if self.dialer.is_tcp(address) else ():
+        if not self.dialer.is_tcp(address):
+            return
+        for other in self.table.all():
+            if other.node == node:
+                continue
             linked_at = self._endpoint.address_of(other.node)
-            if other.node != node and address in (other.source_address, linked_at):
-                if other.node == self.current:
-                    self.leave(now, silent=False)
-                self._endpoint.forget(other.node)
-                other.source_address = None
-                self._requests.link_lost(other.node)
+            if address not in (other.source_address, linked_at):
+                continue
+            if other.node == self.current:
+                self.leave(now, silent=False)
+            self._endpoint.forget(other.node)
+            other.source_address = None
+            self._requests.link_lost(other.node)
 
     def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
         if self.current is None:
@@ -227,10 +241,12 @@ class Router:
             self._consider(server, now)
         elif server.node == self.table.leader:
             probe = self._leader_probe
-            if probe.waits_until is not None or probe.ping_at is not None:
+            is_sought = probe.waits_until is not None or probe.ping_at is not None
+            if is_sought:  # The client was waiting for this proof to switch to the leader.
                 self._attach(server, now, resume=probe.is_untried)
 
     def on_pong(self, server: Server, message: Pong, now: int) -> None:
+        """Learn whom a server follows, and leave a current server that has no leader for it."""
         server.follows = message.leader
         server.set_time_without_leader(message.no_quorum_us, now)
         if self._nearest is not None:
@@ -241,15 +257,16 @@ class Router:
                 return
             # Keep any backoff, since the server may reject the same requests again.
             self.on_serving(now)
-        if message.leader == 0 or not (
-            server.node == self.current or self.current is None or self.leaderless
-        ):
+        if message.leader == 0:
             return
+        if self._is_served and server.node != self.current:
+            return  # A pong has no ballot, so it must not overrule a current server that works.
         self._learn_leader(message.leader, message.leader_address, None, now)
         if self.leaderless and self.ready and message.leader != self.current:
             self._attach(server, now)  # This server has a leader, unlike the current server.
 
     def on_servers(self, server: Server, message: Servers, now: int) -> None:
+        """Learn the servers and the leader from a server list, unless its ballot is outdated."""
         if not message.leader:
             self._on_leaderless_list(server, message, now)
             return
@@ -271,8 +288,12 @@ class Router:
         Comparing ballots is not enough, because a disconnected follower can have the current ballot
         but an outdated list.
         """
-        heads = server.node in (self.current, None if self._nearest else message.leader)
-        return heads or not self._is_served or message.ballot > self.table.ballot
+        if server.node == self.current:
+            return True
+        # On a shared log, every server calls itself the leader, so that proves nothing.
+        if self._nearest is None and server.node == message.leader:
+            return True
+        return not self._is_served or message.ballot > self.table.ballot
 
     def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
         """Handle a server list from a server that has lost its leader.
@@ -296,14 +317,13 @@ class Router:
         if not leader or leader == server.node:
             self._become_leaderless(now)
             return
-        if not self._learn_leader(leader, address, None, now) and reason == "not_leader":
+        has_changed = self._learn_leader(leader, address, None, now)
+        if reason != "not_leader":
+            return
+        if not has_changed:  # For a new leader, `_learn_leader` has already started the move.
             self.move_to_leader(now)
-        if (
-            reason == "not_leader"
-            and self.current == server.node
-            and self._leader_probe.ping_at is None
-        ):
-            self._leader_probe.schedule_next_ping(now)
+        if self.current == server.node and self._leader_probe.ping_at is None:
+            self._leader_probe.schedule_next_ping(now)  # Keep pinging until the leader answers.
 
     def on_serving(self, now: int) -> None:
         """Record that the current server is processing requests, and therefore has a leader."""
@@ -312,11 +332,13 @@ class Router:
             self._finder.slow_down(now)
 
     def on_link_reset(self, event: LinkReset, now: int) -> None:
+        """Resend the requests that were lost with a link."""
         self._requests.link_lost(event.peer)
         if event.peer == self.current:
             self._requests.rewind(now, pause=True)
 
     def on_peer_seen(self, event: PeerSeen, now: int) -> None:
+        """Record the address at which a server has completed a handshake, or to which it moved."""
         self._displace_others(event.peer, event.address, now)
         server = self.table.get(event.peer)
         if server is not None:
@@ -349,8 +371,12 @@ class Router:
         This is called only when the client is not using any server.
         """
         leader = self.table.leader if self.table.leader != self._avoid else None
-        good = server.node != self._avoid and server.follows != 0
-        if server.node == leader or (leader is None and good) or len(self.table) == 1:
+        if leader is None:
+            # No usable leader is known, so take any server that is not known to be bad.
+            is_best = server.node != self._avoid and server.follows != 0
+        else:
+            is_best = server.node == leader
+        if is_best or len(self.table) == 1:
             self._attach(server, now)
         elif self._settle_at is None:
             self._settle_at = now + self._timing.client_ping_us
@@ -363,7 +389,7 @@ class Router:
             self._endpoint.reset(self.current, now)
         self.current = server.node
         if self._nearest is not None:
-            self.table.leader = server.node
+            self.table.leader = server.node  # On a shared log, any server can act as the leader.
         if server.node == self._fell_silent:
             self._silence.was_busy()
         if server.node == self.table.leader:
@@ -410,8 +436,8 @@ class Router:
     ) -> bool:
         """Process a leader hint, and return whether it changed the known leader."""
         node = NodeId(leader)
-        if self._nearest is not None and self.current not in (None, node) and not self.leaderless:
-            return False
+        if self._nearest is not None and self._is_served and node != self.current:
+            return False  # On a shared log, every server names itself. `Nearest` chooses instead.
         if address is not None:
             self.table.add_reported(node, address)
         previous = self.table.leader
@@ -424,7 +450,7 @@ class Router:
             self._leader_probe.schedule_ping(now)
         elif self.current != node:
             self.move_to_leader(now, is_new=is_new, resend=previous is not None)
-        elif previous is not None:
+        elif previous is not None:  # The current server has been elected, and may lack requests.
             self.on_serving(now)
             self._requests.rewind(now)
         return True
@@ -438,8 +464,10 @@ class Router:
             resend: Whether to resend pending requests to the current server if the ping times out.
         """
         leader = self.table.leader
-        waits = self._leader_probe.waits_until is not None
-        if leader is None or leader == self.current or (waits and not is_new):
+        if leader is None or leader == self.current:
+            return
+        is_already_waiting = self._leader_probe.waits_until is not None
+        if is_already_waiting and not is_new:
             return
         self._leader_probe.wait(now, resend=resend)
         if self._is_leader_hidden:
@@ -447,6 +475,7 @@ class Router:
         self._leader_probe.schedule_ping(now)
 
     def _ping_leader(self, now: int) -> None:
+        """Ping the leader again while calls wait at another server, slowly if it is cut off."""
         leader = self.table.leader
         if leader is None or leader == self.current or self.current is None or not self._calls.open:
             self._leader_probe.ping_at = None
@@ -458,12 +487,15 @@ class Router:
         self.ping(leader, now)
 
     def _find_nearest(self, nearest: Nearest, now: int) -> None:
+        """Take the next due step of a round of pings. The last step switches to the winner."""
         if nearest.due_at is None or now < nearest.due_at:
             return
         if nearest.pings_again(now):
             for server in self.table.all():
                 self.ping(server.node, now)
-        elif (best := nearest.choose(self.table.all())) and best.node != self.current:
+            return
+        best = nearest.choose(self.table.all())
+        if best is not None and best.node != self.current:
             self._attach(best, now)
 
     def _become_leaderless(self, now: int) -> None:
@@ -485,6 +517,7 @@ class Router:
         self._settle_at = None
 
     def _search(self, now: int) -> None:
+        """Look for servers, and schedule the next search. Without a usable server, ping all."""
         self._finder.search(now, is_urgent=not self._is_served)
         if self._is_served:
             self._finder.slow_down(now)
@@ -537,6 +570,7 @@ class Router:
         return current.heard_at
 
     def _check_silence(self, now: int) -> None:
+        """Ping a current server that owes a response, probe its port, and at last leave it."""
         quiet_since = self._quiet_since()
         if quiet_since is None or self.current is None:
             return
@@ -551,7 +585,8 @@ class Router:
 
     def _mark_unreachable(self, leader: NodeId | None, now: int) -> None:
         if leader is not None and leader != self._unreachable:
-            self._unreachable, self._unreachable_since = leader, now
+            self._unreachable = leader
+            self._unreachable_since = now
 
     def _address_of(self, current: Server) -> Address | None:
         return self._endpoint.address_of(current.node) or current.address
@@ -559,22 +594,13 @@ class Router:
     # --- Timers -------------------------------------------------------------------------------
 
     def on_deadline(self, now: int) -> None:
+        """Run every timer that is due."""
         self._check_silence(now)
         if self.dialer.due_at is not None and now >= self.dialer.due_at:
             self.dialer.on_deadline(now)
-        if self._is_leader_hidden:
-            self._stop_waiting_for_leader(now)
-        if self._leader_probe.has_timed_out(now):
-            self._mark_unreachable(self.table.leader, now)
-            if self._leader_probe.resend:
-                self._requests.rewind(now)
-        if self._leader_probe.ping_at is not None and now >= self._leader_probe.ping_at:
-            self._ping_leader(now)
+        self._check_leader_probe(now)
         if self._settle_at is not None and now >= self._settle_at:
-            self._settle_at = None
-            best = self.table.best_alive(self._finder.lost_at, self._avoid)
-            if self.current is None and best is not None:
-                self._attach(best, now)
+            self._settle_for_best(now)
         if self._nearest is not None:
             self._find_nearest(self._nearest, now)
         if now >= self._finder.search_at:
@@ -583,7 +609,27 @@ class Router:
         if denied_at is not None and now >= denied_at:
             self._requests.end_all(now)
 
+    def _check_leader_probe(self, now: int) -> None:
+        """Stop waiting for a leader that does not answer, and send the next ping when it is due."""
+        probe = self._leader_probe
+        if self._is_leader_hidden:
+            self._stop_waiting_for_leader(now)
+        if probe.has_timed_out(now):
+            self._mark_unreachable(self.table.leader, now)
+            if probe.resend:
+                self._requests.rewind(now)
+        if probe.ping_at is not None and now >= probe.ping_at:
+            self._ping_leader(now)
+
+    def _settle_for_best(self, now: int) -> None:
+        """Take the best server that has answered, because the leader has not answered in time."""
+        self._settle_at = None
+        best = self.table.best_alive(self._finder.lost_at, self._avoid)
+        if self.current is None and best is not None:
+            self._attach(best, now)
+
     def _stop_waiting_for_leader(self, now: int) -> None:
+        """Make the waits for the leader expire now, because there is no way to reach it."""
         self._mark_unreachable(self.table.leader, now)
         if self._settle_at is not None:
             self._settle_at = now
@@ -591,6 +637,10 @@ class Router:
             self._leader_probe.waits_until = now
 
     def _denied_at(self) -> int | None:
+        """Return when to fail the pending calls because servers reject this client, or None.
+
+        The delay gives a server that accepts the client time to answer.
+        """
         since = self._problems.denied_since
         if self.current is not None or since is None or self._calls_since is None:
             return None

@@ -156,15 +156,19 @@ class ServerTable:
         """Replace the known servers with the list that the cluster sent. Servers in `keep` are
         never removed.
         """
+        if not infos:
+            return  # An empty list says nothing about the servers.
         named = {info.node for info in infos}
         gone = [node for node in self._servers if node not in named and node not in keep]
-        for node in gone if named else ():
+        for node in gone:
             del self._servers[node]
         for info in infos[: self._servers_max]:
             server = self.add_reported(NodeId(info.node), info.address, info.name)
-            if server.role == "unreachable" != info.role:
-                server.explored_at = None
-            server.role, server.votes, server.lag = info.role, info.votes, info.lag
+            if server.role == "unreachable" and info.role != "unreachable":
+                server.explored_at = None  # The server is back, so look for it again at once.
+            server.role = info.role
+            server.votes = info.votes
+            server.lag = info.lag
             server.suspect = info.suspect
             if info.no_quorum_us is not None:
                 server.set_time_without_leader(info.no_quorum_us, now)
