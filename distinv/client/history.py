@@ -125,7 +125,8 @@ class HistoryCheck:
     def check_timeout(self, now: int) -> bool:
         """Return whether the response is overdue, so that another server should be tried."""
         overdue = self._asked is not None and now >= self._overdue_at()
-        self._timeouts += overdue
+        if overdue:
+            self._timeouts += 1
         return overdue
 
     def _overdue_at(self) -> int:

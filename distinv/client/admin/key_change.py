@@ -36,7 +36,7 @@ BuildRequest: TypeAlias = Callable[[int, int], KeyRequest | None]
 
 
 class _Step(NamedTuple):
-    """What a `KeyRequest` asks one server to do."""
+    """One step of a rotation, with the data that its `KeyRequest` carries to one server."""
 
     name: str
     data: bytes
