@@ -1,265 +1,248 @@
-"""The units of a command that can still be reversed.
+"""The units of a command that can still be reversed, from protocol 4 on.
 
 Invariant: the reversals of a line, less the reversals of those reversals, add up to at most what
-the line moved.
+the line moved. `undone_reversals` does the subtraction.
 
-The units that a command shipped at a level are one line, and its other movements there are another.
-Protocol 3 knew only their sum. Totals are only ever appended, so that an archive or a restore can
-drop them together with their commands.
+The units that a command shipped at a level are one *line*, and its other movements there are
+another, so that a customer can return what an exchange shipped. A line's *total* is the number of
+its units that have been reversed. Totals are only ever appended, so that an archive or a restore
+can drop them together with their commands.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
+from distinv.inventory.apply.reversal_steps import net_changes, store_partial, store_whole
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import (
-    NON_MOVING_KINDS,
     Effect,
     PartlyReversed,
     Record,
     Reversed,
     is_count,
-    is_sale,
     shipped_by,
 )
 from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.side_tables import Quantities
-from distinv.wire.versions import Since
 
-LineId: TypeAlias = tuple[str, str, int]
-"""A SKU, a location, and -1 for the smaller of a level's two lines or else 1."""
-Totals: TypeAlias = dict[LineId, int]
+MAJOR = 1
+"""The rank of a level's only line. Of two lines, the shipped one has it unless more arrived."""
+MINOR = -1
+"""The rank of a level's other line."""
 
 
-class Line(NamedTuple):
+class LineId(NamedTuple):
+    sku: str
+    location: str
+    rank: int
+    """`MAJOR` or `MINOR`. The store keeps it as the sign of the line's total."""
+
+    @property
+    def level(self) -> LevelKey:
+        return self.sku, self.location
+
+    @property
+    def twin(self) -> LineId:
+        """The id of the other line at the same level, which need not exist."""
+        return LineId(self.sku, self.location, -self.rank)
+
+
+class ReversibleLine(NamedTuple):
     units: int
     direction: int
     """The sign of the line's change of stock. A count or a return may have changed nothing."""
     is_shipped: bool
 
 
+Totals: TypeAlias = dict[LineId, int]
+"""A number of units for each line."""
+
+
 class Allowance:
+    """The lines of one earlier command, and access to their stored totals."""
+
     def __init__(self, transaction: Transaction, record: Record) -> None:
         self._transaction = transaction
         self.record = record
-        self.lines = self._find_lines()
+        self.lines = _reversible_lines(transaction, record)
 
-    def _find_lines(self) -> dict[LineId, Line]:
-        is_new = self._transaction.protocol >= Since.ONE_COUNT_RULE
-        if is_new:
-            _charge(self._transaction, self.record)
-        shipped = shipped_by(self.record) if is_new or is_sale(self.record) else {}
-        unmoved: Counter[tuple[str, str]] = Counter()
-        totals: dict[int, Quantities] = {}
-        for effect in self.record.effects if is_new else ():
-            if effect.kind == Kind.REVERSE or is_count(effect):
-                unmoved.update(self._unmoved(effect, totals))
-            if isinstance(effect.subject, PartlyReversed):
-                totals[effect.subject.seq] = effect.subject.lines
-        lines: dict[LineId, Line] = {}
-        for key, delta in _moved(self.record).items():
-            sold = shipped.get(key, 0)
-            other, rank = delta + sold, 1 if delta > 0 or not sold else -1
-            if sold:
-                lines[*key, -rank] = Line(sold, -1, True)
-            if units := abs(other) or unmoved[key]:
-                lines[*key, rank] = Line(units, (other > 0) - (other < 0), False)
-        return lines
+    def totals_at(self, seq: int) -> Totals:
+        """Return the totals as they were just after the command at `seq`."""
+        tables = self._transaction.tables
+        stored_by, stored = tables.partial_reversals.get(self.record.seq, seq)
+        completed_by = tables.ledger.reverser_of(self.record.seq)
+        # Totals that are newer than the complete reversal mean that it has since been undone.
+        if completed_by and stored_by <= completed_by <= seq:
+            return {line_id: line.units for line_id, line in self.lines.items()}
+        if not stored:
+            return {}
+        return self._capped(_decode_totals(stored))
 
-    def _unmoved(self, effect: Effect, totals: dict[int, Quantities]) -> Counter[tuple[str, str]]:
-        """Return the units that an effect has where it did not change the stock. A count has 1.
+    def _capped(self, stored: Totals) -> Totals:
+        """Limit each stored total to the units of its line.
 
-        `totals` has the totals that earlier effects of the command stored, by reversed seq.
+        A total can be larger for two reasons. Protocol 3 stored one total for both lines of a
+        level, and a line without a change of stock shrinks when its sale is archived.
         """
-        subject = effect.subject
-        units = Counter([(each.sku, each.location) for each in effect.lines])
-        if not isinstance(subject, Reversed | PartlyReversed):
-            return units
-        if {each.delta for each in effect.lines} == {0} and (sale := self._record(subject.seq)):
-            _charge(self._transaction, sale)
-            after = Counter(shipped_by(sale))
-            if isinstance(subject, PartlyReversed):
-                after &= _returned(sale, subject.lines)
-            _, before = self._transaction.tables.partial_reversals.get(
-                sale.seq, self.record.seq - 1
-            )
-            returned = after - _returned(sale, totals.get(sale.seq, before))
-            units |= Counter({key: returned[key] for key in units})
-        return units
+        totals = dict(stored)
+        for line_id, line in self.lines.items():
+            excess = totals.get(line_id, 0) - line.units
+            if excess <= 0:
+                continue
+            totals[line_id] = line.units
+            if line.is_shipped:  # The rest of protocol 3's total belongs to the other line.
+                totals[line_id._replace(rank=MINOR)] = excess
+        return totals
 
-    def _record(self, seq: int) -> Record | None:
-        """Return a command that this one has reversed, unless it can no longer be reversed."""
-        if seq <= self._transaction.tables.database.state.salvage.irreversible_to:
-            return None
-        booking = Timeline.of(self._transaction).booking(seq)
-        return booking.record if booking else None
-
-    def done(self, until: int) -> Totals:
-        """Return the units that were reversed after the command at the seq `until`."""
-        tables, seq = self._transaction.tables, self.record.seq
-        by_seq, lines = 0, Quantities()
-        if self._transaction.protocol >= Since.ORDERS:
-            by_seq, lines = tables.partial_reversals.get(seq, until)
-        if by_seq <= (tables.ledger.reverser_of(seq) or -1) <= until:
-            return {key: line.units for key, line in self.lines.items()}
-        done = {(sku, place, 1 if units > 0 else -1): abs(units) for sku, place, units in lines}
-        for key, line in self.lines.items() if done else ():
-            # Protocol 3 stored one total for both lines of a level, and a line without a change
-            # of stock shrinks when its sale is archived.
-            if (excess := done.get(key, 0) - line.units) > 0:
-                done[key] = line.units
-                if line.is_shipped:
-                    done[*key[:2], -1] = excess
-        return done
-
-    def left(self, done: Totals) -> Totals:
-        return {key: line.units - done.get(key, 0) for key, line in self.lines.items()}
-
-    def is_completed_by(self, done: Totals) -> bool:
-        """Return whether these totals are the first that leave nothing to reverse."""
-        by_seq = self._transaction.tables.ledger.reverser_of(self.record.seq)
-        return not by_seq and not any(self.left(done).values())
-
-    def store(self, done: Totals) -> Reversed | PartlyReversed:
-        """Store new totals, and return the subject of the effect that records them."""
-        transaction, seq = self._transaction, self.record.seq
-        ledger, parts = transaction.tables.ledger, transaction.tables.partial_reversals
-        if (by_seq := ledger.reverser_of(seq)) == transaction.seq:
-            raise OperationRejected(Reason.ALREADY_REVERSED, seq, by_seq)
-        if self.is_completed_by(done):
-            transaction.add_undo(ledger.unmark_reversed, seq)
-            ledger.mark_reversed(seq, transaction.seq)
-            return Reversed(seq)
-        lines = tuple([(*key[:2], key[2] * units) for key, units in done.items() if units])
-        transaction.add_undo(
-            parts.put, seq, transaction.seq, parts.put(seq, transaction.seq, lines)
-        )
-        return PartlyReversed(seq, lines)
-
-    def give_back(self, before: Totals, after: Totals) -> list[Reversed | PartlyReversed]:
-        """Undo the command's use of other allowances, as far as its own totals have now grown."""
-        transaction, own = self._transaction, self.record.seq
-        if not (seqs := _reversed_by(self.record.effects)):
-            return []
-        pools = self._pool(before), self._pool(after)
-        places = {key[0]: key[1] for key, line in self.lines.items() if not line.is_shipped}
-        levels = {
-            key[:2]: each.direction for key, each in self.lines.items() if not each.is_shipped
+    def left(self, totals: Totals) -> Totals:
+        """Return the units of each line that these totals leave to be reversed."""
+        return {
+            line_id: line.units - totals.get(line_id, 0) for line_id, line in self.lines.items()
         }
-        if pools[0] != pools[1]:
-            self._check_redo(is_whole=pools[1].units is None)
-        stored = []
-        for record in filter(None, map(self._record, seqs)):
-            _charge(transaction, record)
-            other = Allowance(transaction, record)
-            earlier, later, now = other.done(own - 1), other.done(own), other.done(transaction.seq)
-            new, depth = dict(now), len(seqs.keys() & _reversed_by(record.effects))
-            for key, line in other.lines.items():
-                used = later.get(key, 0) - earlier.get(key, 0)
-                # A return may have put the goods at another location.
-                source = key[0], key[1] if key[:2] in levels else places.get(key[0], "")
-                twin, net = (*key[:2], -key[2]), levels.get(source, 0)
-                has_twin = later.get(twin, 0) != earlier.get(twin, 0)
-                is_opposed = used * line.direction * net > 0 if net else has_twin
-                taken = [pool.take(source, depth, used, is_opposed=is_opposed) for pool in pools]
-                if share := taken[1] - taken[0]:
-                    new[key] = max(0, now.get(key, 0) - share)
-                    if new[key] > line.units:
-                        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
-            if new != now:
-                stored.append(other.store(new))
-        return stored
 
-    def _check_redo(self, *, is_whole: bool) -> None:
-        """Reject the reversal of an undo if its effect on other allowances cannot be traced.
+    def is_used_up(self, totals: Totals) -> bool:
+        return not any(self.left(totals).values())
 
-        Which units of a mixed reversal count as undone depends on the order of the undos. They
-        can therefore only be reversed as a whole, and newest first.
-        """
-        own, effects = self.record.seq, self.record.effects
-        given = _reversed_by([each for each in effects if not each.lines])
-        if given and not is_whole and _is_mixed_reversal(self.record):
-            raise OperationRejected(Reason.REDO_UNCERTAIN, own, own)
-        for seq in _reversed_by(effects):
-            record = self._record(seq)
-            if record is None and seq in given:  # Another return may have used it since.
-                raise OperationRejected(Reason.REDO_UNCERTAIN, own, seq)
-            if record and _is_mixed_reversal(record):
-                other = Allowance(self._transaction, record)
-                times = own - 1, own, self._transaction.seq
-                earlier, later, now = [other._pool(other.done(at)) for at in times]
-                if earlier != later and not (is_whole and later == now):
-                    raise OperationRejected(Reason.REDO_UNCERTAIN, own, seq)
+    def is_completed_by(self, totals: Totals) -> bool:
+        """Return whether these totals are the first that leave nothing to reverse."""
+        if self._transaction.tables.ledger.reverser_of(self.record.seq):
+            return False
+        return self.is_used_up(totals)
 
-    def split_levels(self, wanted: Totals) -> set[tuple[str, str]]:
-        """Return the levels with two lines that a reversal does not take completely."""
-        partial = [key for key, line in self.lines.items() if wanted.get(key) != line.units]
-        return {key[:2] for key in partial if (*key[:2], -key[2]) in self.lines}
+    def store(self, totals: Totals) -> Reversed | PartlyReversed:
+        """Store new totals, and return the subject of the effect that records them."""
+        transaction = self._transaction
+        seq = self.record.seq
+        if transaction.tables.ledger.reverser_of(seq) == transaction.seq:
+            # `totals_at` would ignore totals that have the same seq as the complete reversal.
+            raise OperationRejected(Reason.ALREADY_REVERSED, seq, transaction.seq)
+        if self.is_completed_by(totals):
+            return store_whole(transaction, seq)
+        return store_partial(transaction, seq, _encode_totals(totals))
 
-    def _pool(self, done: Totals) -> _Pool:
-        own = {key: done.get(key, 0) for key, line in self.lines.items() if not line.is_shipped}
-        is_whole = all(units == self.lines[key].units for key, units in own.items())
-        return _Pool(
-            None if is_whole else {key[:2]: units for key, units in own.items()}, Counter()
-        )
+    def split_levels(self, wanted: Totals) -> set[LevelKey]:
+        """Return the levels with two lines that a reversal of `wanted` does not take completely."""
+        levels = set()
+        for line_id, line in self.lines.items():
+            if line_id.twin in self.lines and wanted.get(line_id) != line.units:
+                levels.add(line_id.level)
+        return levels
 
 
-class _Pool(NamedTuple):
-    """The reversed units of a reversal. They count once for each step of a series of reversals."""
-
-    units: dict[tuple[str, str], int] | None
-    """The units by level, or None for all."""
-    taken: Counter[object]
-
-    def take(self, level: tuple[str, str], depth: int, wanted: int, *, is_opposed: bool) -> int:
-        """Take as much of a signed quantity as is left.
-
-        Units that moved against the level's net change are only undone with the whole reversal.
-        """
-        if self.units is None:
-            return wanted
-        if is_opposed:
-            return 0
-        step = depth, wanted > 0
-        share = min(abs(wanted), self.units.get(level, 0) - self.taken[level, step])
-        self.taken[level, step] += share
-        return share if wanted > 0 else -share
+def _encode_totals(totals: Totals) -> Quantities:
+    stored = []
+    for line_id, units in totals.items():
+        if units:
+            stored.append((line_id.sku, line_id.location, line_id.rank * units))
+    return tuple(stored)
 
 
-def _reversed_by(effects: Iterable[Effect]) -> dict[int, None]:
-    """Return the seqs whose totals the effects have changed, in order."""
-    subjects = [each.subject for each in effects]
-    return {each.seq: None for each in subjects if isinstance(each, Reversed | PartlyReversed)}
+def _decode_totals(stored: Quantities) -> Totals:
+    totals: Totals = {}
+    for sku, location, signed_units in stored:
+        rank = MAJOR if signed_units > 0 else MINOR
+        totals[LineId(sku, location, rank)] = abs(signed_units)
+    return totals
 
 
-def _is_mixed_reversal(record: Record) -> bool:
-    """Return whether a command has a reversal and another movement, as an exchange does."""
-    ignored = {*NON_MOVING_KINDS, Kind.ALREADY_COUNTED}
-    kinds = [each.kind for each in record.effects if each.lines and each.kind not in ignored]
-    return Kind.REVERSE in kinds and len(kinds) > 1
+def _reversible_lines(transaction: Transaction, record: Record) -> dict[LineId, ReversibleLine]:
+    """Divide a command's change at each level into a shipped line and a line for the rest."""
+    charge_pass(transaction, record)
+    shipped = shipped_by(record)
+    unmoved = _unmoved_units(transaction, record)
+    lines: dict[LineId, ReversibleLine] = {}
+    for level, net_change in net_changes(record).items():
+        shipped_units = shipped.get(level, 0)
+        other_change = net_change + shipped_units
+        other_id = LineId(*level, MAJOR)
+        if shipped_units:
+            shipped_id = LineId(*level, _rank_of_shipped_line(net_change))
+            lines[shipped_id] = ReversibleLine(shipped_units, direction=-1, is_shipped=True)
+            other_id = shipped_id.twin
+        if other_change:
+            direction = 1 if other_change > 0 else -1
+            lines[other_id] = ReversibleLine(abs(other_change), direction, is_shipped=False)
+        elif unmoved[level]:
+            lines[other_id] = ReversibleLine(unmoved[level], direction=0, is_shipped=False)
+    return lines
 
 
-def _moved(record: Record) -> Counter[tuple[str, str]]:
-    moved: Counter[tuple[str, str]] = Counter()
+def _rank_of_shipped_line(net_change: int) -> int:
+    return MINOR if net_change > 0 else MAJOR
+
+
+def _unmoved_units(transaction: Transaction, record: Record) -> Counter[LevelKey]:
+    """Return the units that a command's line has at each level if the stock there did not change.
+
+    A count without a variance and a return without restocking change no stock, but it must still be
+    possible to reverse them. A count or reversal has one unit at each of its levels, and a return
+    without restocking has as many as it took back.
+    """
+    unmoved: Counter[LevelKey] = Counter()
+    stored_so_far: dict[int, Quantities] = {}
     for effect in record.effects:
-        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
-            moved[line.sku, line.location] += line.delta
-    return moved
+        if effect.kind == Kind.REVERSE or is_count(effect):
+            taken_back = _taken_back_without_restocking(transaction, record, effect, stored_so_far)
+            for line in effect.lines:
+                level = line.sku, line.location
+                unmoved[level] += max(1, taken_back[level])
+        if isinstance(effect.subject, PartlyReversed):
+            stored_so_far[effect.subject.seq] = effect.subject.lines
+    return unmoved
 
 
-def _returned(sale: Record, totals: Quantities) -> Counter[tuple[str, str]]:
-    """Return the stored totals of the shipped lines, which are negated where more arrived."""
-    moved = _moved(sale)
-    own = [each for each in totals if (each[2] < 0) == (moved[each[:2]] > 0)]
-    return Counter({(sku, location): abs(units) for sku, location, units in own})
+def _taken_back_without_restocking(
+    transaction: Transaction, record: Record, effect: Effect, stored_so_far: dict[int, Quantities]
+) -> Counter[LevelKey]:
+    """Return the shipped units that an effect of `record` took back, if it changed no stock.
+
+    The lines of such an effect are all 0, so the units are the growth of the sale's totals.
+    `stored_so_far` has the totals that earlier effects of `record` stored, by reversed seq.
+    """
+    subject = effect.subject
+    if not isinstance(subject, Reversed | PartlyReversed):
+        return Counter()
+    if not effect.lines or any(line.delta for line in effect.lines):
+        return Counter()
+    sale = record_if_reversible(transaction, subject.seq)
+    if sale is None:
+        return Counter()
+    charge_pass(transaction, sale)
+    returned_after = Counter(shipped_by(sale))
+    if isinstance(subject, PartlyReversed):
+        returned_after &= _returned_units(sale, subject.lines)  # This takes the minimum.
+    _, before_command = transaction.tables.partial_reversals.get(sale.seq, record.seq - 1)
+    before_effect = stored_so_far.get(sale.seq, before_command)
+    return returned_after - _returned_units(sale, before_effect)
 
 
-def _charge(transaction: Transaction, record: Record) -> None:
-    """Charge a pass over a record, which each operation of a command may repeat."""
-    sizes = [1 + len(each.lines) for each in record.effects if each.kind != Kind.KEY]
-    Timeline.of(transaction).charge(sum(sizes))
+def _returned_units(sale: Record, stored: Quantities) -> Counter[LevelKey]:
+    """Return the totals of a sale's shipped lines, leaving out those of its other lines."""
+    changes = net_changes(sale)
+    returned: Counter[LevelKey] = Counter()
+    for line_id, units in _decode_totals(stored).items():
+        if line_id.rank == _rank_of_shipped_line(changes.get(line_id.level, 0)):
+            returned[line_id.level] = units
+    return returned
+
+
+def record_if_reversible(transaction: Transaction, seq: int) -> Record | None:
+    """Return an earlier command, or None if an archive or a salvage has made it irreversible."""
+    if seq <= transaction.tables.database.state.salvage.irreversible_to:
+        return None
+    booking = Timeline.of(transaction).booking(seq)
+    return None if booking is None else booking.record
+
+
+def charge_pass(transaction: Transaction, record: Record) -> None:
+    """Charge a pass over a record to the history budget, because each operation may repeat it."""
+    cost = 0
+    for effect in record.effects:
+        if effect.kind != Kind.KEY:  # Servers that began with schema 2 disagree about keys.
+            cost += 1 + len(effect.lines)
+    Timeline.of(transaction).charge(cost)

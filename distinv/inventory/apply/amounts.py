@@ -24,8 +24,12 @@ def lines_of(amounts: Amounts) -> Quantities:
     return tuple([(*key, quantity) for key, quantity in amounts.items() if quantity])
 
 
-def added(amounts: Amounts, more: Amounts, times: int = 1) -> Amounts:
-    return amounts | {key: amounts.get(key, 0) + times * each for key, each in more.items()}
+def added(amounts: Amounts, more: Amounts) -> Amounts:
+    return amounts | {key: amounts.get(key, 0) + quantity for key, quantity in more.items()}
+
+
+def subtracted(amounts: Amounts, less: Amounts) -> Amounts:
+    return amounts | {key: amounts.get(key, 0) - quantity for key, quantity in less.items()}
 
 
 def spread(lines: Iterable[LineRow], amounts: Amounts, default_location: str) -> Amounts:
@@ -44,16 +48,18 @@ def spread(lines: Iterable[LineRow], amounts: Amounts, default_location: str) ->
             result[key] = result.get(key, 0) + line.quantity
     last_locations: dict[str, str] = {}
     for key, amount in amounts.items():
-        sku, last_locations[key[0]] = key
-        if (share := min(unplaced.get(sku, 0), amount - result.get(key, 0))) > 0:
+        sku, location = key
+        last_locations[sku] = location
+        unused = amount - result.get(key, 0)
+        share = min(unplaced.get(sku, 0), unused)
+        if share > 0:
             result[key] = result.get(key, 0) + share
             unplaced[sku] -= share
-    excess = {
-        (sku, last_locations.get(sku, default_location)): left
-        for sku, left in unplaced.items()
-        if left
-    }
-    return added(result, excess)
+    for sku, excess in unplaced.items():
+        if excess:
+            key = sku, last_locations.get(sku, default_location)
+            result[key] = result.get(key, 0) + excess
+    return result
 
 
 def check_within(

@@ -31,6 +31,8 @@ from distinv.inventory.protocol.outcomes import (
     CodedRejection,
     Detail,
     Executed,
+    ItemRow,
+    LocationRow,
     OriginalSeq,
     ReservationRow,
     TextRejection,
@@ -49,6 +51,8 @@ _FEW_LINES = 100
 
 
 class Execution:
+    """Assigns each command its seq, applies its operations, and adds it to the ledger."""
+
     def __init__(
         self,
         tables: Tables,
@@ -70,10 +74,7 @@ class Execution:
         self.time_us = time_us
         """Current log time. The caller updates it before applying an entry."""
         self.protocol = protocol
-        """Protocol version in force.
-
-        Version 2 stores rejections as codes, and version 3 adds the rules in `units`.
-        """
+        """Protocol version in force."""
         self._transaction: Transaction | None = None
         """Transaction of the last accepted command, or None if that command was a replay."""
 
@@ -89,13 +90,17 @@ class Execution:
             return
         transaction = self._between_commands()
         most = self._limits.reservations_expired
-        while transaction.weight < most and (row := self._next_due()) is not None:
-            if delay_us := delay_us_of(row.id):
+        while transaction.weight < most:
+            row = self._next_due()
+            if row is None:
+                break
+            delay_us = delay_us_of(row.id)
+            if delay_us:
                 holds.postpone(transaction, row, delay_us)
             else:
                 holds.expire(transaction, row)
         self._add_signals(transaction)
-        self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+        self._add_row_between_commands(transaction)
         self._signal_ready_backorders()
 
     def _signal_ready_backorders(self) -> None:
@@ -108,8 +113,9 @@ class Execution:
         transaction = self._between_commands()
         for row in ready:
             transaction.record(Kind.BACKORDER_READY, Metadata("", row.reference), subject=row)
-            if transaction.weight >= self._limits.reservations_expired or row is ready[-1]:
-                tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+            is_row_full = transaction.weight >= self._limits.reservations_expired
+            if is_row_full or row is ready[-1]:
+                self._add_row_between_commands(transaction)
                 transaction = self._between_commands()
 
     def _between_commands(self) -> Transaction:
@@ -119,9 +125,16 @@ class Execution:
             self._tables, self._limits, self.seq, self.time_us, "", False, self.protocol
         )
 
+    def _add_row_between_commands(self, transaction: Transaction) -> None:
+        """Add effects to the ledger in a row of their own, under the seq of the last command."""
+        self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+
     def _next_due(self) -> ReservationRow | None:
+        """Return the held reservation with the earliest deadline, if that has passed."""
         row = self._tables.reservations.first()
-        return row if row is not None and row.deadline_us <= self.time_us else None
+        if row is None or row.deadline_us > self.time_us:
+            return None
+        return row
 
     def execute(self, command: Command, actor: str) -> Executed:
         """Execute the next command.
@@ -130,75 +143,87 @@ class Execution:
         details. The outcome is replicated, so it must depend only on the log, and not on waiting
         clients or on cached data.
         """
-        key, payload = command.key, b""
-        if key:
+        payload = b""
+        if command.key:
             payload = payload_hash(command)
-            if not self._keys.is_free(key) and (outcome := self._look_up(key, payload, command)):
-                return outcome
-        limits, first = self._limits, command.operations[0]
-        # A single operation needs an undo log only if its effects might turn out too large.
-        undoable = (
-            len(command.operations) > 1
-            or not first.bounded
-            or len(getattr(first, "lines", ())) > _FEW_LINES
-            or (first.about.occurred is not None and self.protocol >= Since.ORDERS)
-        )
-        transaction = Transaction(
-            self._tables,
-            limits,
-            (self.seq if self.seq > self.skipped_to else self.skipped_to) + 1,
-            self.time_us,
-            actor,
-            undoable,
-            self.protocol,
-        )
+            if not self._keys.is_free(command.key):
+                outcome = self._look_up(command.key, payload, command)
+                if outcome is not None:
+                    return outcome
+        limits = self._limits
+        transaction = self._begin(command, actor)
         try:
             for operation in command.operations:
-                transaction.at += 1
+                transaction.operation_index += 1
                 if transaction.weight > 4 * limits.lines_per_command:
                     raise OperationRejected(Reason.TOO_MUCH_WORK)
                 APPLY[type(operation)](transaction, operation)
-            if undoable and len(_encode(transaction.effects)) > limits.effects_bytes:
+            if transaction.undoable and len(_encode(transaction.effects)) > limits.effects_bytes:
                 raise OperationRejected(Reason.TOO_MUCH_WORK)
         except OperationRejected as rejection:
             transaction.undo()
-            return self.reject(rejection.reason, rejection.values, rejection.detail, transaction.at)
+            return self.reject(
+                rejection.reason, rejection.values, rejection.detail, transaction.operation_index
+            )
         except NotFound as error:
             transaction.undo()
-            return self.reject(*reason_of(error), operation=transaction.at)
+            return self.reject(*reason_of(error), operation=transaction.operation_index)
         finally:
-            if undoable or transaction.weight > _FEW_LINES:
+            if transaction.undoable or transaction.weight > _FEW_LINES:
                 self.is_routine = False
+        return self._accept(transaction, command.key, payload)
+
+    def _begin(self, command: Command, actor: str) -> Transaction:
+        """Return the transaction for the next command.
+
+        An undo log takes time, so it is kept only if the command can be rejected after a change.
+        """
+        first = command.operations[0]
+        if len(command.operations) > 1:
+            undoable = True  # A later operation may be rejected.
+        elif not first.bounded or len(getattr(first, "lines", ())) > _FEW_LINES:
+            undoable = True  # The effects may turn out too large.
+        else:  # A late movement may revise too many lines of open stocktakes.
+            undoable = first.about.occurred is not None and self.protocol >= Since.ORDERS
+        last_seq = self.seq if self.seq > self.skipped_to else self.skipped_to  # `max` is slower.
+        return Transaction(
+            self._tables, self._limits, last_seq + 1, self.time_us, actor, undoable, self.protocol
+        )
+
+    def _accept(self, transaction: Transaction, key: str, payload: bytes) -> Accepted:
+        """Add an applied command to the ledger, with its key and the signals that it has caused."""
+        tables = self._tables
         self.seq = transaction.seq
-        thresholds = self._tables.thresholds
-        last = self._tables.find_crossed() if thresholds.locations_changed else ""
-        if thresholds.crossed:
+        # A location that becomes sellable or unsellable can cause more signals than fit one row.
+        more_signals_after = ""
+        if tables.thresholds.locations_changed:
+            more_signals_after = tables.find_crossed()
+        if tables.thresholds.crossed:
             self._add_signals(transaction)
         if key:
             transaction.effects.append((_KEY, NO_METADATA, (), None, None, KeyUse(key, payload)))
             self._keys.put(key, self.seq, self.time_us, payload)
-        self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
-        if last and self.protocol >= Since.SIGNALS_AT_ONCE:
-            self.emit_pending_signals(last)
-        if self._tables.backorders.touched:
+        tables.ledger.add(self.seq, self.time_us, transaction.actor, transaction.effects)
+        if more_signals_after and self.protocol >= Since.SIGNALS_AT_ONCE:
+            self.emit_pending_signals(more_signals_after)
+        if tables.backorders.touched:
             self._signal_ready_backorders()
         self._transaction = transaction
         return Accepted(self.seq, self.time_us)
 
     def _look_up(self, key: str, payload: bytes, command: Command) -> Executed | None:
-        """Check an idempotency key. Return None if the command should run, or else its final
-        outcome.
-        """
+        """Check an idempotency key. Return None if the command should run, or else its outcome."""
         known = self._keys.get(key, self.time_us)
         if known is None:
-            full = self._keys.full
-            return self.reject(Reason.KEYS_FULL, (self._keys.limit,)) if full else None
+            if self._keys.full:
+                return self.reject(Reason.KEYS_FULL, (self._keys.limit,))
+            return None
         if not known.hash:
             return self.reject(Reason.KEY_OF_LOST_COMMAND, (key, known.seq), OriginalSeq(known.seq))
         if known.hash != payload:
             return self.reject(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
         for operation in command.operations:
-            if type(operation) is Commit:
+            if type(operation) is Commit:  # `ReleaseIfHeld` must know of replayed commits too.
                 self._tables.reservations.count_repeated_commit(operation.reservation)
         self._transaction = None
         return Accepted(known.seq, known.time_us, replayed=True)
@@ -210,42 +235,48 @@ class Execution:
         """
         transaction = self._transaction
         if transaction is None:
-            record = self._tables.ledger.record(accepted.seq)
-            if record is None:
-                message = (
-                    "the store is damaged: an idempotency key refers to ledger row "
-                    f"{accepted.seq}, which is missing"
-                )
-                raise StoreDamaged(message)
-            return replayed_outcome(record)
-        locations, levels = transaction.locations, {}
+            return self._replayed_outcome(accepted.seq)
+        levels = {}  # A level that was changed several times is listed once.
         for cell, _, _, _ in transaction.shifts:
             levels[cell] = cell.row()
-        whole = Accepted(
-            accepted.seq,
-            accepted.time_us,
-            tuple(levels.values()),
-            tuple([cell.row() for cell in transaction.items]) if transaction.items else (),
-            (*transaction.reopened, *[cell.row() for cell in locations]) if locations else (),
-        )
+        items: tuple[ItemRow, ...] = ()
+        if transaction.items:
+            items = tuple([item.row() for item in transaction.items])
+        locations: tuple[LocationRow, ...] = ()
+        if transaction.locations:
+            new_states = [location.row() for location in transaction.locations]
+            locations = (*transaction.reopened, *new_states)
+        outcome = Accepted(accepted.seq, accepted.time_us, tuple(levels.values()), items, locations)
         if transaction.already_counted:
-            whole = msgspec.structs.replace(whole, already_counted=transaction.already_counted)
-        return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
+            outcome = msgspec.structs.replace(outcome, already_counted=transaction.already_counted)
+        if transaction.subjects:
+            outcome = with_subjects(outcome, transaction.subjects)
+        return outcome
 
-    def emit_pending_signals(self, last: str = "") -> None:
-        """Emit the pending stock signals for all SKUs after `last`.
+    def _replayed_outcome(self, seq: int) -> Accepted:
+        """Rebuild the outcome of the earlier command that has used the same idempotency key."""
+        record = self._tables.ledger.record(seq)
+        if record is None:
+            raise StoreDamaged(
+                f"the store is damaged: an idempotency key refers to ledger row {seq}, "
+                "which is missing"
+            )
+        return replayed_outcome(record)
+
+    def emit_pending_signals(self, after_sku: str = "") -> None:
+        """Emit the pending stock signals for all SKUs after `after_sku`.
 
         Signals can be pending because protocol 1 emitted them for at most 1,000 items per command.
         Like expiries, these signals are stored in their own ledger rows.
         """
-        more = True
-        while more:
-            last = self._tables.find_crossed(last)
-            more = bool(last)
+        while True:
+            after_sku = self._tables.find_crossed(after_sku)
             transaction = self._between_commands()
             self._add_signals(transaction)
             if transaction.effects:
-                self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+                self._add_row_between_commands(transaction)
+            if not after_sku:
+                return
 
     def _add_signals(self, transaction: Transaction) -> None:
         """Record a signal for each item that crossed a threshold in this transaction."""
@@ -269,5 +300,6 @@ class Execution:
         if self.protocol < Since.ORDERS:
             detail = in_protocol_2(detail)  # Sessions store the encoded rejection.
         rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
-        is_coded = self.protocol >= Since.CODED_REJECTIONS
-        return rejection if is_coded else with_original_message(rejection)
+        if self.protocol < Since.CODED_REJECTIONS:
+            return with_original_message(rejection)
+        return rejection

@@ -19,14 +19,16 @@ from distinv.inventory.apply.amounts import (
     check_within,
     lines_of,
     spread,
+    subtracted,
 )
-from distinv.inventory.apply.late import Timing
+from distinv.inventory.apply.late import MovementRecorder
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
     applies,
     check_available,
     check_for_sale,
+    first_shortage_rejection,
     shortages,
 )
 from distinv.inventory.protocol.commands import (
@@ -49,7 +51,6 @@ from distinv.inventory.protocol.outcomes import (
     ClosedState,
     CurrentVersion,
     ReservationRow,
-    Shortages,
     State,
 )
 from distinv.inventory.protocol.rejections import Reason
@@ -96,47 +97,57 @@ def create(
     )
     transaction.add_undo(reservations.restore, row.id, None, reservations.rows.last)
     reservations.put(row)
-    if state == State.WAITING:
+    if state == State.HELD:
+        shifts = [(cell, 0, quantity, 0) for cell, quantity in wanted]
+    elif state == State.COMMITTED:
+        shifts = [(cell, 0, 0, quantity) for cell, quantity in wanted]
+    else:  # A backorder withholds no units, but its levels still need a ledger line.
         _change_waiting(transaction, row.id, (), row.lines)
-    held, committed = state == State.HELD, state == State.COMMITTED
-    shifts = [(cell, 0, held * quantity, committed * quantity) for cell, quantity in wanted]
+        shifts = [(cell, 0, 0, 0) for cell, _ in wanted]
     transaction.record(operation.kind, operation.about, shifts, row)
 
 
 @applies(Amend)
 def _amend(transaction: Transaction, operation: Amend) -> None:
-    row, limits = _open(transaction, operation.reservation), transaction.limits
+    """Replace a reservation's open lines. Only increases are checked against the stock."""
+    row = _open(transaction, operation.reservation)
     if operation.if_version is not None and operation.if_version != row.version:
         values = row.id, row.version, operation.if_version
         raise OperationRejected(
             Reason.RESERVATION_VERSION, *values, detail=CurrentVersion(row.version)
         )
     before = amounts_of(row.lines)
-    after = dict.fromkeys(before, 0) | spread(operation.lines, before, row.lines[0][1])
-    changes, lines = lines_of(added(after, before, -1)), lines_of(after)
-    increases = [(cell, more) for cell, more in _cells(transaction, changes) if more > 0]
+    after = dict.fromkeys(before, 0)  # Lines that stay keep their order, and the others are 0.
+    after |= spread(operation.lines, before, _default_location(row))
+    changes = lines_of(subtracted(after, before))
+    lines = lines_of(after)
+    increases = [(cell, change) for cell, change in _cells(transaction, changes) if change > 0]
     if row.state == State.WAITING:
         _check_may_wait(transaction, increases, row.at_most)
     else:
         check_for_sale(increases)
     _check_room(transaction, len(lines) - len(row.lines))
-    # Ending a reservation cannot be rejected, so its ledger row must be certain to fit.
-    whole = added(amounts_of(lines), amounts_of(row.fulfilled))
-    if len(whole) > limits.lines_per_command:
-        raise OperationRejected(Reason.TOO_MANY_LINES, limits.lines_per_command, len(whole))
-    if len(msgspec.msgpack.encode(list(whole))) > limits.effects_bytes // 2:
+    _check_can_end(transaction, lines, row.fulfilled)
+    shifts = _shifts(transaction, changes, row.state, withheld=+1)
+    row = _change(transaction, row, lines=lines)
+    transaction.record(operation.kind, operation.about, shifts, row)
+
+
+def _check_can_end(transaction: Transaction, lines: Quantities, fulfilled: Quantities) -> None:
+    """Reject a reservation whose last ledger row might not fit, because ending it cannot fail."""
+    limits = transaction.limits
+    levels = list(amounts_of(lines) | amounts_of(fulfilled))
+    if len(levels) > limits.lines_per_command:
+        raise OperationRejected(Reason.TOO_MANY_LINES, limits.lines_per_command, len(levels))
+    if len(msgspec.msgpack.encode(levels)) > limits.effects_bytes // 2:
         raise OperationRejected(Reason.TOO_MUCH_WORK)
-    shifts = _shifts(transaction, changes, 0, row.state, +1)
-    transaction.record(
-        operation.kind, operation.about, shifts, _change(transaction, row, lines=lines)
-    )
 
 
 @applies(Extend)
 def _extend(transaction: Transaction, operation: Extend) -> None:
     row = _open(transaction, operation.reservation)
-    deadline_us = max(row.deadline_us, transaction.time_us + operation.ttl_us)
-    if row.state == State.HELD:
+    if row.state == State.HELD:  # The other open states have no deadline.
+        deadline_us = max(row.deadline_us, transaction.time_us + operation.ttl_us)
         row = _change(transaction, row, deadline_us=deadline_us)
     transaction.record(operation.kind, operation.about, subject=row)
 
@@ -144,17 +155,20 @@ def _extend(transaction: Transaction, operation: Extend) -> None:
 @applies(Commit)
 def _commit(transaction: Transaction, operation: Commit) -> None:
     row = _open(transaction, operation.reservation)
-    shifts = []
-    if row.state != State.COMMITTED:
-        wanted, held = _cells(transaction, row.lines), row.state == State.HELD
-        if not held:
-            _check_arrived(wanted)
-        row = _change(transaction, row, state=State.COMMITTED, deadline_us=0)
-        shifts = [(cell, 0, -held * quantity, quantity) for cell, quantity in wanted]
-    else:
+    if row.state == State.COMMITTED:
+        # The repetition changes no stock, but `ReleaseIfHeld` must know that it happened.
         reservations = transaction.tables.reservations
         transaction.add_undo(setattr, reservations, "repeated", reservations.repeated)
         reservations.count_repeated_commit(row.id)
+        transaction.record(operation.kind, operation.about, subject=row)
+        return
+    wanted = _cells(transaction, row.lines)
+    if row.state == State.HELD:
+        shifts = [(cell, 0, -quantity, quantity) for cell, quantity in wanted]
+    else:
+        _check_arrived(wanted)
+        shifts = [(cell, 0, 0, quantity) for cell, quantity in wanted]
+    row = _change(transaction, row, state=State.COMMITTED, deadline_us=0)
     transaction.record(operation.kind, operation.about, shifts, row)
 
 
@@ -165,7 +179,8 @@ def _release(transaction: Transaction, operation: Release) -> None:
         transaction.record(operation.kind, operation.about, subject=row)
         return
     if row.state == State.FULFILLED:
-        row = _open(transaction, operation.reservation)  # This raises the appropriate rejection.
+        detail = ClosedState(row.state)
+        raise OperationRejected(Reason.RESERVATION_FULFILLED, row.id, detail=detail)
     release(transaction, row, operation.about)
 
 
@@ -181,8 +196,9 @@ def _release_if_held(transaction: Transaction, operation: ReleaseIfHeld) -> None
 def _release_lines(transaction: Transaction, operation: ReleaseLines) -> None:
     row = _open(transaction, operation.reservation)
     # The last locations are the least preferred, so they are released first.
-    part = _part(row, operation, dict(reversed(amounts_of(row.lines).items())))
-    shifts = _shifts(transaction, lines_of(part), 0, row.state, -1)
+    last_first = dict(reversed(amounts_of(row.lines).items()))
+    part = _part(row, operation, last_first)
+    shifts = _shifts(transaction, lines_of(part), row.state, withheld=-1)
     row = _change(transaction, row, **_remainder(row, part, State.RELEASED))
     transaction.record(operation.kind, operation.about, shifts, row)
 
@@ -190,7 +206,7 @@ def _release_lines(transaction: Transaction, operation: ReleaseLines) -> None:
 @applies(Fulfill)
 def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
     row = _open(transaction, operation.reservation)
-    if row.fulfilled:
+    if row.fulfilled:  # The rest is one more part, which joins those that were shipped.
         _ship_part(transaction, row, operation.about, amounts_of(row.lines))
     else:
         _ship(transaction, row, operation.about, row.lines, state=State.FULFILLED, deadline_us=0)
@@ -199,15 +215,18 @@ def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
 @applies(FulfillLines)
 def _fulfill_lines(transaction: Transaction, operation: FulfillLines) -> None:
     row = _open(transaction, operation.reservation)
-    _ship_part(transaction, row, operation.about, _part(row, operation, amounts_of(row.lines)))
+    part = _part(row, operation, amounts_of(row.lines))
+    _ship_part(transaction, row, operation.about, part)
 
 
 def _ship_part(
     transaction: Transaction, row: ReservationRow, about: Metadata, part: Amounts
 ) -> None:
+    """Ship a part of a reservation, and move it from the open lines to the fulfilled ones."""
     fulfilled = added(amounts_of(row.fulfilled), part)
-    if max(fulfilled.values()) > transaction.limits.level_max:
-        raise OperationRejected(Reason.LEVEL_OVERFLOW, *max(fulfilled, key=fulfilled.__getitem__))
+    largest = max(fulfilled, key=lambda level: fulfilled[level])
+    if fulfilled[largest] > transaction.limits.level_max:  # Amending can add units without end.
+        raise OperationRejected(Reason.LEVEL_OVERFLOW, *largest)
     fields = _remainder(row, part, State.FULFILLED)
     _ship(transaction, row, about, lines_of(part), fulfilled=lines_of(fulfilled), **fields)
 
@@ -221,13 +240,13 @@ def _ship(
     **fields: Any,
 ) -> None:
     """Ship some or all open lines, and change the given fields of the reservation."""
-    timing = Timing.of(transaction, about)
+    recorder = MovementRecorder.of(transaction, about)
     if row.state == State.WAITING:
-        _check_arrived(timing.uncounted(_cells(transaction, lines)))
+        _check_arrived(recorder.uncounted(_cells(transaction, lines)))
     if row.reference and not about.reference:
         about = msgspec.structs.replace(about, reference=row.reference)
-    shifts = _shifts(transaction, lines, -1, row.state, -1)
-    timing.record(Kind.FULFILL, about, shifts, lambda: _change(transaction, row, **fields))
+    shifts = _shifts(transaction, lines, row.state, withheld=-1, on_hand=-1)
+    recorder.record(Kind.FULFILL, about, shifts, lambda: _change(transaction, row, **fields))
 
 
 def release(transaction: Transaction, row: ReservationRow, about: Metadata) -> None:
@@ -249,7 +268,9 @@ def postpone(transaction: Transaction, row: ReservationRow, delay_us: int) -> No
 def _end(
     transaction: Transaction, row: ReservationRow, kind: Kind, about: Metadata, state: State
 ) -> None:
-    shifts = _shifts(transaction, row.lines, 0, row.state, -1)
+    """End an open reservation without shipping anything more."""
+    shifts = _shifts(transaction, row.lines, row.state, withheld=-1)
+    # A reservation that ends as a whole keeps its lines, which show what it was for.
     lines = () if row.fulfilled else row.lines
     row = _change(transaction, row, state=state, deadline_us=0, lines=lines)
     transaction.record(kind, about, shifts, row)
@@ -257,18 +278,30 @@ def _end(
 
 def _part(row: ReservationRow, operation: FulfillLines | ReleaseLines, left: Amounts) -> Amounts:
     """Return the part of the open lines that an operation names, or reject the command."""
-    part = spread(operation.lines, left, row.lines[0][1])
+    part = spread(operation.lines, left, _default_location(row))
     check_within(part, left, Reason.NOT_OPEN, row.id)
     return part
 
 
+def _default_location(row: ReservationRow) -> str:
+    """Return the location for a SKU that the reservation does not have: that of its first line."""
+    _, location, _ = row.lines[0]
+    return location
+
+
 def _remainder(row: ReservationRow, part: Amounts, last_state: State) -> dict[str, Any]:
-    """Return the fields of a reservation that change when `part` is no longer open."""
-    lines = lines_of(added(amounts_of(row.lines), part, -1))
-    return {"lines": lines} if lines else {"lines": (), "state": last_state, "deadline_us": 0}
+    """Return the fields of a reservation that change when `part` is no longer open.
+
+    If nothing stays open, the reservation ends in `last_state`.
+    """
+    lines = lines_of(subtracted(amounts_of(row.lines), part))
+    if lines:
+        return {"lines": lines}
+    return {"lines": (), "state": last_state, "deadline_us": 0}
 
 
 def _check_room(transaction: Transaction, lines: int) -> None:
+    """Reject the command if this many more lines exceed the limit for all open reservations."""
     used = transaction.tables.reservations.lines
     if lines > 0 and used + lines > transaction.limits.reservations_max:
         raise OperationRejected(Reason.RESERVATIONS_FULL, used)
@@ -277,15 +310,16 @@ def _check_room(transaction: Transaction, lines: int) -> None:
 def _check_may_wait(
     transaction: Transaction, wanted: Collection[tuple[LevelCell, int]], at_most: int | None
 ) -> None:
+    """Reject a backorder for goods that cannot be sold, or that lets over `at_most` units wait."""
     for cell, _ in wanted:
         if not cell.location.sellable:
             raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
         if cell.item.discontinued:
             raise OperationRejected(Reason.DISCONTINUED, cell.item.sku)
     most = transaction.limits.level_max if at_most is None else at_most
-    if short := shortages(wanted, lambda cell: max(0, most - cell.waiting)):
-        values = short[0].requested, short[0].sku, short[0].location, short[0].available
-        raise OperationRejected(Reason.WAITING_FULL, *values, detail=Shortages(short))
+    short = shortages(wanted, lambda cell: max(0, most - cell.waiting))
+    if short:
+        raise first_shortage_rejection(Reason.WAITING_FULL, short)
 
 
 def _check_arrived(wanted: Collection[tuple[LevelCell, int]]) -> None:
@@ -310,8 +344,8 @@ def _open(transaction: Transaction, number: int) -> ReservationRow:
     """Return an open reservation, or reject the command."""
     row = _find(transaction, number)
     # An overdue reservation can still be in the held state if too many were due to expire at once.
-    due = row.state == State.HELD and row.deadline_us <= transaction.time_us
-    if row.state == State.EXPIRED or due:
+    is_overdue = row.state == State.HELD and row.deadline_us <= transaction.time_us
+    if row.state == State.EXPIRED or is_overdue:
         raise OperationRejected(
             Reason.RESERVATION_EXPIRED, number, detail=ClosedState(State.EXPIRED)
         )
@@ -323,6 +357,7 @@ def _open(transaction: Transaction, number: int) -> ReservationRow:
 
 
 def _change(transaction: Transaction, row: ReservationRow, **fields: Any) -> ReservationRow:
+    """Store and return a new version of a reservation, and update what a backorder waits for."""
     reservations = transaction.tables.reservations
     transaction.add_undo(reservations.restore, row.id, row, reservations.rows.last)
     changed: ReservationRow = msgspec.structs.replace(row, version=transaction.seq, **fields)
@@ -336,9 +371,14 @@ def _change(transaction: Transaction, row: ReservationRow, **fields: Any) -> Res
 def _change_waiting(
     transaction: Transaction, number: int, old_lines: Quantities, new_lines: Quantities
 ) -> None:
-    tables, before, after = transaction.tables, amounts_of(old_lines), amounts_of(new_lines)
+    """Update the units for which a backorder waits at each level, when its lines change."""
+    tables = transaction.tables
+    before = amounts_of(old_lines)
+    after = amounts_of(new_lines)
     for key in before | after:
-        cell, old, new = tables.level(*key), before.get(key, 0), after.get(key, 0)
+        cell = tables.level(*key)
+        old = before.get(key, 0)
+        new = after.get(key, 0)
         if old != new:
             transaction.add_undo(
                 tables.restore_waiting, cell, cell.item, cell.location, number, new, old
@@ -352,15 +392,16 @@ def _cells(transaction: Transaction, lines: Quantities) -> list[tuple[LevelCell,
 
 
 def _shifts(
-    transaction: Transaction, lines: Quantities, on_hand: int, state: int, sign: int
+    transaction: Transaction, lines: Quantities, state: int, *, withheld: int, on_hand: int = 0
 ) -> list[Shift]:
     """Return the stock change for each line of a reservation in the given state.
 
-    `on_hand` and `sign` are factors (-1, 0 or 1) for the line's quantity. `sign` applies to the
-    reserved or committed units, depending on the state.
+    `withheld` and `on_hand` are factors (-1, 0 or 1) for the line's quantity. The state decides
+    whether the withheld units are reserved or committed. A backorder withholds none.
     """
     level = transaction.tables.level
-    reserved, committed = sign * (state == State.HELD), sign * (state == State.COMMITTED)
+    reserved = withheld if state == State.HELD else 0
+    committed = withheld if state == State.COMMITTED else 0
     return [
         (level(sku, location), on_hand * quantity, reserved * quantity, committed * quantity)
         for sku, location, quantity in lines

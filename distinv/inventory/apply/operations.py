@@ -5,12 +5,11 @@ The other operations are in `holds` (reservations), `sourcing`, `stocktake` and 
 
 from __future__ import annotations
 
-from typing import Any
-
 from msgspec.structs import replace
 
-from distinv.inventory.apply import counting, protocol_3
-from distinv.inventory.apply.late import Timing, count_time, key_of, revise_open_lines
+from distinv.inventory.apply import counting, protocol_3_counts
+from distinv.inventory.apply.late import MovementRecorder
+from distinv.inventory.apply.stocktake_rows import revise_open_lines
 from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,
@@ -19,6 +18,7 @@ from distinv.inventory.apply.transaction import (
     check_available,
     check_for_sale,
     check_overflow,
+    on_hand_shifts,
 )
 from distinv.inventory.apply.units import converted_reorder_point, retire_unit
 from distinv.inventory.protocol.commands import (
@@ -35,8 +35,8 @@ from distinv.inventory.protocol.commands import (
     Ship,
     Transfer,
 )
-from distinv.inventory.protocol.history import Counted, superseded_count
-from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
+from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
+from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -48,6 +48,9 @@ from distinv.inventory.state.tables import Shift, Tables
 from distinv.model import MAIN
 from distinv.wire.versions import Since
 
+_REMOVED = -1
+"""The reorder point that stands for none in a `ThresholdRow`."""
+
 # --- stock ------------------------------------------------------------------------------------
 
 
@@ -58,32 +61,33 @@ def _receive(transaction: Transaction, operation: Receive) -> None:
         if cell.item.discontinued:
             raise OperationRejected(Reason.DISCONTINUED, cell.item.sku)
         check_overflow(transaction, cell, quantity)
-    Timing.of(transaction, operation.about).record(
-        operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
-    )
+    recorder = MovementRecorder.of(transaction, operation.about)
+    recorder.record(operation.kind, operation.about, on_hand_shifts(changes))
 
 
 @applies(Ship)
 def _ship(transaction: Transaction, operation: Ship) -> None:
     wanted = transaction.tables.summed(operation.lines, operation.location)
-    shifts = [(cell, -quantity, 0, 0) for cell, quantity in wanted]
-    if operation.about.occurred is None:  # This is the most frequent command.
+    shifts: list[Shift] = []
+    for cell, quantity in wanted:
+        shifts.append((cell, -quantity, 0, 0))
+    if operation.about.occurred is None:  # The most frequent command cannot be late.
         check_for_sale(wanted)
         transaction.record(operation.kind, operation.about, shifts)
         return
-    timing = Timing.of(transaction, operation.about)
-    check_for_sale(timing.uncounted(wanted))
-    timing.record(operation.kind, operation.about, shifts)
+    recorder = MovementRecorder.of(transaction, operation.about)
+    check_for_sale(recorder.uncounted(wanted))
+    recorder.record(operation.kind, operation.about, shifts)
 
 
 @applies(Adjust)
 def _adjust(transaction: Transaction, operation: Adjust) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
-    timing = Timing.of(transaction, operation.about)
-    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes]))
+    recorder = MovementRecorder.of(transaction, operation.about)
+    check_available(recorder.uncounted([(cell, -delta) for cell, delta in changes]))
     for cell, delta in changes:
         check_overflow(transaction, cell, delta)
-    timing.record(operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes])
+    recorder.record(operation.kind, operation.about, on_hand_shifts(changes))
 
 
 @applies(SetOnHand)
@@ -93,33 +97,47 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
         raise _stale(Reason.LEVEL_VERSION, cell, cell.version, operation.if_version)
     if operation.if_on_hand is not None and operation.if_on_hand != cell.on_hand:
         raise _stale(Reason.LEVEL_ON_HAND, cell, cell.on_hand, operation.if_on_hand)
-    if operation.about.reason == "count" and transaction.protocol >= Since.ONE_COUNT_RULE:
+    if transaction.protocol < Since.ONE_COUNT_RULE:
+        protocol_3_counts.set_on_hand(transaction, operation, cell)
+    elif operation.about.reason == COUNT:
         _count(transaction, operation, cell)
-        return
+    else:
+        _overwrite(transaction, operation, cell)
+
+
+def _overwrite(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> None:
+    """Set a level to a quantity that nobody has counted. This supersedes its open counts."""
     delta = operation.quantity - cell.on_hand
     check_available([(cell, -delta)])
-    counted = None
-    if operation.about.reason == "count" and transaction.protocol >= Since.ORDERS:
-        counted = Counted(count_time(transaction, operation.about))
-        protocol_3.mark_counted(transaction, cell, transaction.seq, counted.time_us)
-    transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)], counted)
+    transaction.record(operation.kind, operation.about, on_hand_shifts([(cell, delta)]))
     revise_open_lines(transaction, [cell], lambda _, line: replace(line, superseded=True))
 
 
 def _count(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> None:
-    time_us = count_time(transaction, operation.about)
-    step = len(transaction.effects) + 1
-    count = Count(time_us, transaction.seq, step, transaction.seq, operation.quantity)
-    delta = counting.variance(transaction, cell, count)
-    change = counting.counted(transaction, cell, count, delta)
+    """Apply a physical count of one level, keeping the movements that happened after it.
+
+    A superseded count is recorded without a change, because it applies if its successor is
+    reversed.
+    """
+    count = Count(
+        time_us=counting.count_time(transaction, operation.about),
+        seq=transaction.seq,
+        step=counting.next_step(transaction),
+        applied_seq=transaction.seq,
+        quantity=operation.quantity,
+    )
+    variance = counting.variance(transaction, cell, count)
+    is_superseded = variance is None
+    change = counting.change_by_count(transaction, cell, count, variance)
     check_available([(cell, -change.delta)])
     check_overflow(transaction, cell, change.delta)
-    shifts = [(cell, change.delta, 0, 0)]
-    transaction.record(operation.kind, operation.about, shifts, Counted(time_us))
+    shifts = on_hand_shifts([(cell, change.delta)])
+    transaction.record(operation.kind, operation.about, shifts, Counted(count.time_us))
     (recount,) = counting.store_counts(transaction, {cell: change})
-    transaction.annotate((replace(recount, quantity=count.quantity, is_superseded=delta is None),))
-    if delta is None:
-        transaction.subjects.append(superseded_count(*key_of(cell), count.quantity, cell.on_hand))
+    recount = replace(recount, quantity=count.quantity, is_superseded=is_superseded)
+    transaction.annotate((recount,))
+    if is_superseded:
+        transaction.subjects.append(superseded_count(*cell.key, count.quantity, cell.on_hand))
     counting.update_open_lines(transaction, {cell: change})
 
 
@@ -132,22 +150,21 @@ def _transfer(transaction: Transaction, operation: Transfer) -> None:
         target = tables.level(cell.item.sku, operation.destination)
         check_overflow(transaction, target, quantity)
         shifts += ((cell, -quantity, 0, 0), (target, quantity, 0, 0))
-    timing = Timing.of(transaction, operation.about)
-    check_available(timing.uncounted(sources))
-    timing.record(operation.kind, operation.about, shifts)
+    recorder = MovementRecorder.of(transaction, operation.about)
+    check_available(recorder.uncounted(sources))
+    recorder.record(operation.kind, operation.about, shifts)
 
 
 def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> OperationRejected:
-    detail = CurrentLevel(cell.row())
-    return OperationRejected(
-        reason, cell.item.sku, cell.location.name, found, wanted, detail=detail
-    )
+    """Build the rejection of a failed precondition, with the level that the caller should see."""
+    return OperationRejected(reason, *cell.key, found, wanted, detail=CurrentLevel(cell.row()))
 
 
 # --- catalog ----------------------------------------------------------------------------------
 
 
 def _put_item(transaction: Transaction, operation: PutItem | PutItemWithBarcodes) -> None:
+    """Create or update an item. The effect also reports a reorder point that was converted."""
     tables = transaction.tables
     cell = tables.find_item(operation.sku)
     _check_item_version(operation.sku, cell, operation.if_version)
@@ -176,7 +193,7 @@ def _change_unit(
 
     Return the converted reorder point, or None if there was nothing to convert.
     """
-    transaction.weight += transaction.tables.count_locations() // 10
+    transaction.weight += transaction.tables.count_locations() // 10  # `has_stock` visits each.
     if transaction.tables.has_stock(cell.sku):
         raise OperationRejected(Reason.UNIT_IS_FIXED, cell.sku)
     _check_no_backorders(transaction.tables, cell.sku)
@@ -189,6 +206,7 @@ def _change_unit(
 
 
 def _fill_item(cell: ItemCell, operation: PutItem | PutItemWithBarcodes, seq: int) -> None:
+    """Copy the fields that the operation sets. A field that is None keeps its value."""
     if operation.name is not None:
         cell.name = operation.name
     if operation.unit is not None:
@@ -204,10 +222,15 @@ def _fill_item(cell: ItemCell, operation: PutItem | PutItemWithBarcodes, seq: in
     cell.version = seq
 
 
-def _restore_item(tables: Tables, cell: ItemCell, row: Any) -> None:
-    cell.name, cell.unit, cell.scale = row.name, row.unit, row.scale
-    cell.attributes, cell.discontinued = row.attributes, row.discontinued
-    cell.version, cell.barcodes = row.version, row.barcodes
+def _restore_item(tables: Tables, cell: ItemCell, row: ItemRow) -> None:
+    """Undo `_fill_item`."""
+    cell.name = row.name
+    cell.unit = row.unit
+    cell.scale = row.scale
+    cell.attributes = row.attributes
+    cell.discontinued = row.discontinued
+    cell.barcodes = row.barcodes
+    cell.version = row.version
     tables.change_item(cell)
 
 
@@ -234,6 +257,7 @@ def _check_no_backorders(tables: Tables, sku: str) -> None:
 
 
 def _check_item_version(sku: str, cell: ItemCell | None, wanted: int | None) -> None:
+    """Check an `if_version` precondition. An item that does not exist has version 0."""
     current = 0 if cell is None else cell.version
     if wanted is not None and wanted != current:
         raise OperationRejected(
@@ -254,10 +278,11 @@ def _put_location(transaction: Transaction, operation: PutLocation) -> None:
     else:
         transaction.add_undo(_restore_location, tables, cell, cell.sellable, cell.version)
         if cell.sellable != operation.sellable and cell.stocked:
-            tables.thresholds.locations_changed = True
+            tables.thresholds.locations_changed = True  # Its items may need stock signals.
         if operation.sellable and not cell.sellable:
             transaction.reopened.append(cell.row())
-        cell.sellable, cell.version = operation.sellable, transaction.seq
+        cell.sellable = operation.sellable
+        cell.version = transaction.seq
         tables.change_location(cell)
     transaction.locations.append(cell)
     transaction.record(operation.kind, operation.about, location=cell.row())
@@ -267,14 +292,17 @@ def _put_location(transaction: Transaction, operation: PutLocation) -> None:
 def _ensure_location(transaction: Transaction, operation: EnsureLocation) -> None:
     cell = transaction.tables.find_location(operation.name)
     if cell is None:
-        _put_location(transaction, PutLocation(operation.name, True, operation.about))
+        _put_location(
+            transaction, PutLocation(operation.name, sellable=True, about=operation.about)
+        )
         return
     transaction.locations.append(cell)
     transaction.record(operation.kind, operation.about, location=cell.row())
 
 
 def _restore_location(tables: Tables, cell: LocationCell, sellable: bool, version: int) -> None:
-    cell.sellable, cell.version = sellable, version
+    cell.sellable = sellable
+    cell.version = version
     tables.change_location(cell)
 
 
@@ -298,18 +326,22 @@ def _delete_location(transaction: Transaction, operation: DeleteLocation) -> Non
 def _set_thresholds(transaction: Transaction, operation: SetThresholds) -> None:
     cell = transaction.tables.item(operation.sku)
     _set_threshold(transaction, cell, operation.reorder_point)
-    point = -1 if operation.reorder_point is None else operation.reorder_point
-    free = min(transaction.tables.sellable(cell.sku), COUNT_MAX)
-    transaction.weight += transaction.tables.count_locations() // 10
-    subject = ThresholdRow(cell.sku, point, free)
+    point = _REMOVED if operation.reorder_point is None else operation.reorder_point
+    available = min(transaction.tables.sellable(cell.sku), COUNT_MAX)
+    transaction.weight += transaction.tables.count_locations() // 10  # `sellable` visits each.
+    subject = ThresholdRow(cell.sku, point, available)
     transaction.record(operation.kind, operation.about, subject=subject)
 
 
 def _set_threshold(transaction: Transaction, cell: ItemCell, reorder_point: int | None) -> None:
+    """Set an item's reorder point, or remove it if `reorder_point` is None."""
     before = cell.threshold
     if before is None and reorder_point is None:
         return
     transaction.add_undo(setattr, cell, "threshold", before)
-    point = -1 if reorder_point is None else reorder_point
-    after = transaction.tables.thresholds.change(cell.sku, point, before)
-    cell.threshold = None if reorder_point is None else after
+    thresholds = transaction.tables.thresholds
+    if reorder_point is None:
+        thresholds.change(cell.sku, _REMOVED, before)
+        cell.threshold = None
+    else:
+        cell.threshold = thresholds.change(cell.sku, reorder_point, before)

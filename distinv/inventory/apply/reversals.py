@@ -1,30 +1,34 @@
-"""Reversal of an earlier command, as a whole or in parts.
+"""Reversal of an earlier command, as a whole or in parts, from protocol 4 on.
 
 A reversal is either a *return*, in which goods really move, or a *correction* of an entry that was
-wrong from the start. A correction takes effect at the moment of that entry, so a later physical
-count already contains it; see `counting`. `allowances` limits the quantities.
+wrong from the start. A correction takes effect at the time of that entry, so a later physical count
+already contains it; see `counting`. `allowances` limits the quantities.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from functools import partial
-from typing import TypeAlias
+from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from distinv.inventory.apply import counting, protocol_3
+from distinv.inventory.apply import counting, protocol_3_reversals
 from distinv.inventory.apply.allowances import Allowance, Totals
-from distinv.inventory.apply.amounts import Amounts, check_within, spread
-from distinv.inventory.apply.late import Timing, already_counted, key_of
+from distinv.inventory.apply.late import MovementRecorder, already_counted
+from distinv.inventory.apply.reversal_steps import (
+    Deltas,
+    check_stock,
+    check_transfer_lines,
+    classify,
+    match_lines,
+    reversible_record,
+)
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
     applies,
-    check_available,
-    check_overflow,
+    on_hand_shifts,
 )
+from distinv.inventory.apply.undone_reversals import restore_allowances
 from distinv.inventory.apply.units import check_reversible, has_kept_unit
 from distinv.inventory.protocol.commands import (
     Kind,
@@ -35,20 +39,40 @@ from distinv.inventory.protocol.commands import (
     ReverseLines,
 )
 from distinv.inventory.protocol.history import (
+    CORRECTION,
     NON_MOVING_KINDS,
     RETURNED,
-    SALE_KINDS,
-    Record,
-    is_count,
+    changes_counts,
     is_sale,
     takes_back,
 )
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
-from distinv.inventory.state.tables import Shift
 from distinv.wire.versions import Since
 
-Deltas: TypeAlias = dict[LevelCell, int]
+
+class _Reversal(NamedTuple):
+    """A reversal that fits the allowance, but has not yet been checked against the stock."""
+
+    allowance: Allowance
+    """The command that is reversed, and its lines."""
+    about: Metadata
+    wanted: Totals
+    """The units of each line that this reversal takes."""
+    totals_before: Totals
+    totals_after: Totals
+    deltas: Deltas
+    is_return: bool
+    reverses_counts: bool
+
+    @property
+    def is_correction(self) -> bool:
+        """Whether the reversal takes effect at the time of the original, and not at its own."""
+        if self.reverses_counts:
+            return True  # A count moved no goods, whatever reason the caller gives.
+        if self.is_return:
+            return False
+        return not isinstance(self.about.occurred, NeverLate)
 
 
 @applies(Reverse)
@@ -58,209 +82,212 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
 
 @applies(ReverseLines)
 def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
-    record, tables = _reversible(transaction, operation.seq), transaction.tables
-    is_new = transaction.protocol >= Since.ONE_COUNT_RULE
-    of_sale = takes_back(operation, record) if is_new else is_sale(record)
+    if transaction.protocol < Since.ONE_COUNT_RULE:
+        protocol_3_reversals.reverse(transaction, operation)
+        return
+    record = reversible_record(transaction, operation.seq)
+    of_sale = takes_back(operation, record)
     allowance = Allowance(transaction, record)
     if not allowance.lines:
         raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
-    if is_new and of_sale:
-        _withdraw_correction(transaction, operation, allowance)
-    done = allowance.done(transaction.seq)
-    left = allowance.left(done)
-    if not any(left.values()) and (by_seq := tables.ledger.reverser_of(record.seq)):
-        raise OperationRejected(Reason.ALREADY_REVERSED, record.seq, by_seq)
-    about, is_return = operation.about, False
-    if transaction.protocol >= Since.ORDERS:
-        about, is_return = _classify(record, operation, of_sale=of_sale, has_parts=bool(done))
-    transaction.weight += len(left) // 4 if operation.lines else 0
-    wanted = _wanted(allowance, operation.lines, left, of_sale=of_sale)
-    deltas = _deltas(transaction, operation, allowance, wanted)
-    total = done | {key: done.get(key, 0) + units for key, units in wanted.items()}
-    is_movement = is_return or isinstance(about.occurred, NeverLate)
-    has_counts = not of_sale and any(each.recounts or is_count(each) for each in record.effects)
-    if is_new and (has_counts or not is_movement):
-        _check_parts(transaction, record, deltas, allowance.split_levels(wanted))
-        _correct(transaction, allowance, about, deltas, total, has_counts=has_counts)
+    if of_sale and operation.about.reason == RETURNED:
+        _undo_mistaken_correction(transaction, allowance, operation.lines)
+    reversal = _plan(transaction, operation, allowance, of_sale=of_sale)
+    if reversal.is_correction:
+        _book_correction(transaction, reversal)
     else:
-        if not is_new:
-            protocol_3.withdraw_counts(transaction, deltas, record.seq)
-        timing = Timing.of(transaction, about)
-        if not is_movement:
-            timing = protocol_3.timing_of(transaction, record)
-        _check(transaction, deltas, timing.uncounted(deltas.items()))
-        is_marked = is_new and is_return and (about.reason != RETURNED or operation.is_elsewhere)
-        store = partial(allowance.store, total)
-        timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked or None)
-    for subject in allowance.give_back(done, total) if is_new else ():
-        transaction.record(Kind.REVERSE, about, subject=subject)
+        _book_movement(transaction, reversal, is_elsewhere=operation.is_elsewhere)
+    subjects = restore_allowances(
+        transaction, allowance, reversal.totals_before, reversal.totals_after
+    )
+    for subject in subjects:
+        transaction.record(Kind.REVERSE, reversal.about, subject=subject)
 
 
-def _check_parts(
-    transaction: Transaction, record: Record, deltas: Deltas, split: set[tuple[str, str]]
+def _undo_mistaken_correction(
+    transaction: Transaction, sale: Allowance, lines: tuple[LineRow, ...]
 ) -> None:
-    """Reject a part that equals a level's net change, where reading it as the whole is wrong."""
-    timeline = Timeline.of(transaction)
-    for cell in [each for each in deltas if key_of(each) in split] if split else ():
-        events = timeline.events(timeline.index(record), key_of(cell))
-        times = {at.time_us for each in events if each.delta for at in each.moments}
-        is_net = deltas[cell] == -sum([each.delta for each in events])
-        if is_net and (len(times) > 1 or any(each.overwrites for each in events)):
-            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
+    """Let a return replace a plain `reverse(seq)` that restocked nothing because of a count.
 
-
-def _correct(
-    transaction: Transaction,
-    allowance: Allowance,
-    about: Metadata,
-    deltas: Deltas,
-    total: Totals,
-    *,
-    has_counts: bool,
-) -> None:
-    """Book a correction, so that the levels are as if the mistake had never been entered."""
-    timeline = Timeline.of(transaction)
-    mistake = timeline.index(allowance.record)
-    is_last = allowance.is_completed_by(total)
-    changes: dict[LevelCell, counting.Change] = {}
-    for cell, delta in deltas.items():
-        events = timeline.correction(mistake, key_of(cell), delta, is_last=is_last)
-        known = counting.undo_last_count(transaction, cell, mistake, events)
-        changes[cell] = known or counting.resolve(transaction, cell, events)
-        if changes[cell].is_overwritten and changes[cell].delta:
-            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
-    _check(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])
-    counted = {cell: deltas[cell] - change.delta for cell, change in changes.items()}
-    with already_counted(transaction, about, counted):
-        transaction.record(Kind.REVERSE, about, _shifts(deltas), allowance.store(total))
-        if has_counts or any(each.count for change in changes.values() for each in change.events):
-            transaction.annotate(counting.store_counts(transaction, changes))
-        elif about.reason == ReverseLines.reason:
-            transaction.annotate((), is_return=False)
-    counting.update_open_lines(transaction, changes)
-
-
-def _withdraw_correction(
-    transaction: Transaction, operation: ReverseLines, sale: Allowance
-) -> None:
-    """Let a return replace a plain `reverse(seq)` that restocked nothing because of a count."""
+    The user forgot the reason `returned`, and is repeating the call with it. The first call has
+    used up the sale's allowance, so it is reversed for the lines that are now returned.
+    """
     ledger = transaction.tables.ledger
-    by_seq = operation.about.reason == RETURNED and ledger.reverser_of(sale.record.seq)
-    if not by_seq or any(sale.left(sale.done(transaction.seq)).values()):
+    correction_seq = ledger.reverser_of(sale.record.seq)
+    if not correction_seq:
         return
-    if (
-        is_sale(sale.record)
-        and (record := ledger.record(by_seq))
-        and not ledger.reverser_of(by_seq)
-    ):
-        moves = [each for each in record.effects if each.kind not in NON_MOVING_KINDS]
-        kinds = [each.kind for each in moves]
-        if kinds == [Kind.REVERSE, Kind.ALREADY_COUNTED] and not moves[0].about.reason:
-            about = Metadata("", moves[0].about.reference)
-            _reverse_lines(transaction, ReverseLines(by_seq, operation.lines, about=about))
+    if not sale.is_used_up(sale.totals_at(transaction.seq)):
+        return
+    if not is_sale(sale.record):
+        return
+    correction = ledger.record(correction_seq)
+    if correction is None or ledger.reverser_of(correction_seq):
+        return
+    movements = [effect for effect in correction.effects if effect.kind not in NON_MOVING_KINDS]
+    was_cancelled = [effect.kind for effect in movements] == [Kind.REVERSE, Kind.ALREADY_COUNTED]
+    if was_cancelled and not movements[0].about.reason:
+        about = Metadata(reference=movements[0].about.reference)
+        _reverse_lines(transaction, ReverseLines(correction_seq, lines, about=about))
 
 
-def _check(
-    transaction: Transaction, deltas: Deltas, changes: Collection[tuple[LevelCell, int]]
-) -> None:
-    """Reject the command unless the booked `deltas` and the actual `changes` are possible."""
-    check_available([(cell, -delta) for cell, delta in changes])
-    for cell, delta in [*deltas.items(), *changes]:
-        check_overflow(transaction, cell, delta)
+# --- planning ---------------------------------------------------------------------------------
 
 
-def _shifts(deltas: Deltas) -> list[Shift]:
-    return [(cell, delta, 0, 0) for cell, delta in deltas.items()]
+def _plan(
+    transaction: Transaction, operation: ReverseLines, allowance: Allowance, *, of_sale: bool
+) -> _Reversal:
+    """Decide which units an operation reverses and in which way, or reject the command.
+
+    With `of_sale`, the operation concerns only the goods that the original command shipped.
+    """
+    record = allowance.record
+    totals_before = allowance.totals_at(transaction.seq)
+    if allowance.is_used_up(totals_before):
+        completed_by = transaction.tables.ledger.reverser_of(record.seq)
+        if completed_by:
+            raise OperationRejected(Reason.ALREADY_REVERSED, record.seq, completed_by)
+    about, is_return = classify(
+        record, operation, of_sale=of_sale, was_partly_reversed=bool(totals_before)
+    )
+    left = allowance.left(totals_before)
+    if operation.lines:
+        transaction.weight += len(left) // 4  # Even one line is matched against all of them.
+    if of_sale:
+        left = _shipped_only(allowance, left)
+        reverses_counts = False
+    else:
+        check_transfer_lines(record, operation.lines)
+        reverses_counts = any(changes_counts(effect) for effect in record.effects)
+    wanted = _wanted_units(allowance, operation.lines, left)
+    totals_after = dict(totals_before)
+    for line_id, units in wanted.items():
+        totals_after[line_id] = totals_before.get(line_id, 0) + units
+    deltas = _deltas(transaction, operation, allowance, wanted)
+    return _Reversal(
+        allowance, about, wanted, totals_before, totals_after, deltas, is_return, reverses_counts
+    )
+
+
+def _shipped_only(allowance: Allowance, left: Totals) -> Totals:
+    return {line_id: left[line_id] for line_id, line in allowance.lines.items() if line.is_shipped}
+
+
+def _wanted_units(allowance: Allowance, lines: tuple[LineRow, ...], left: Totals) -> Totals:
+    """Return the units that the caller's `lines` name, or all that are `left` if there are none.
+
+    Reject the command if too few are left.
+    """
+    seq = allowance.record.seq
+    if not lines:
+        remaining = {line_id: units for line_id, units in left.items() if units}
+        if not remaining:
+            raise OperationRejected(Reason.NOT_RETURNABLE, seq)
+        return remaining
+    # Where a level has two lines, the one that was not shipped comes last, and so is chosen.
+    id_at = {line_id.level: line_id for line_id in left}
+    directions = {level: allowance.lines[line_id].direction for level, line_id in id_at.items()}
+    left_at = {level: left[line_id] for level, line_id in id_at.items()}
+    matched = match_lines(seq, lines, directions, left_at)
+    return {id_at[level]: units for level, units in matched.items()}
 
 
 def _deltas(
     transaction: Transaction, operation: ReverseLines, allowance: Allowance, wanted: Totals
 ) -> Deltas:
-    """Return the change to book at each level."""
-    tables, record = transaction.tables, allowance.record
+    """Return the change to book at each level. A level is listed even if its change is 0."""
+    tables = transaction.tables
+    record = allowance.record
     deltas: Deltas = {}
-    for key, units in wanted.items():
-        sku, location, direction = *key[:2], allowance.lines[key].direction
-        # A line that changed nothing must not prevent the reversal of the others.
-        if direction or (tables.find_location(location) and has_kept_unit(tables, sku, record.seq)):
-            cell = tables.level(sku, operation.destination or location)
-            deltas[cell] = deltas.get(cell, 0) - direction * units * operation.restock
+    for line_id, units in wanted.items():
+        direction = allowance.lines[line_id].direction
+        if not direction:
+            # A line that changed nothing must not prevent the reversal of the others.
+            if tables.find_location(line_id.location) is None:
+                continue
+            if not has_kept_unit(tables, line_id.sku, record.seq):
+                continue
+        cell = tables.level(line_id.sku, operation.destination or line_id.location)
+        delta = -direction * units if operation.restock else 0
+        deltas[cell] = deltas.get(cell, 0) + delta
     check_reversible(transaction, record, [cell.item for cell in deltas])
     return deltas
 
 
-def _classify(
-    record: Record, operation: ReverseLines, *, of_sale: bool, has_parts: bool
-) -> tuple[Metadata, bool]:
-    """Return a reversal's metadata with defaults filled in, and whether it is a return."""
-    about, is_elsewhere = operation.about, operation.is_elsewhere
-    if not of_sale:
-        if is_elsewhere:
-            raise OperationRejected(Reason.NOT_A_SALE, record.seq)
-        return about, about.reason == RETURNED
-    default = RETURNED if operation.lines or is_elsewhere or has_parts else ""
-    about = replace(
-        about, reason=about.reason or default, reference=about.reference or _reference_of(record)
+# --- booking ----------------------------------------------------------------------------------
+
+
+def _book_movement(transaction: Transaction, reversal: _Reversal, *, is_elsewhere: bool) -> None:
+    """Book a reversal in which goods move. Like any movement, it happens at its own time."""
+    recorder = MovementRecorder.of(transaction, reversal.about)
+    check_stock(transaction, reversal.deltas, recorder.uncounted(reversal.deltas.items()))
+    # The ledger marks a return unless its reason already says everything; see `Effect.is_return`.
+    is_plain_return = reversal.about.reason == RETURNED and not is_elsewhere
+    needs_mark = reversal.is_return and not is_plain_return
+    recorder.record(
+        Kind.REVERSE,
+        reversal.about,
+        on_hand_shifts(reversal.deltas.items()),
+        partial(reversal.allowance.store, reversal.totals_after),
+        is_return=True if needs_mark else None,
     )
-    return about, is_elsewhere or about.reason not in ("", ReverseLines.reason)
 
 
-def _wanted(
-    allowance: Allowance, lines: tuple[LineRow, ...], left: Totals, *, of_sale: bool
-) -> Totals:
-    """Return the units to reverse of each line, or reject the command if too few are left."""
-    record, moved = allowance.record, allowance.lines
-    keys = [key for key in left if moved[key].is_shipped or not of_sale]
-    if not lines:
-        if wanted := {key: left[key] for key in keys if left[key]}:
-            return wanted
-        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
-    is_transfer = not of_sale and any(effect.kind == Kind.TRANSFER for effect in record.effects)
-    if is_transfer and any(line.location is not None for line in lines):
-        raise OperationRejected(Reason.TRANSFER_LINE)
-    # Where a level has two lines, the one that was not shipped comes last.
-    by_level = {key[:2]: key for key in keys}
-    directions = {level: moved[key].direction for level, key in by_level.items()}
-    units = {level: left[key] for level, key in by_level.items()}
-    matched = _matched(record.seq, lines, directions, units)
-    return {by_level[level]: quantity for level, quantity in matched.items()}
+def _book_correction(transaction: Transaction, reversal: _Reversal) -> None:
+    """Book a correction, so that the levels are as if the mistake had never been entered.
 
-
-def _reversible(transaction: Transaction, seq: int) -> Record:
-    """Return the record of a command that can be reversed, or reject the command."""
-    ledger = transaction.tables.ledger
-    if seq <= ledger.horizon.seq:
-        raise OperationRejected(Reason.SEQ_ARCHIVED, seq, ledger.horizon.seq)
-    salvage = transaction.tables.database.state.salvage
-    if seq <= salvage.irreversible_to or salvage.has_lost(seq):
-        raise OperationRejected(Reason.SEQ_LOST, seq)
-    record = ledger.record(seq) if seq < transaction.seq else None
-    if record is None:
-        raise OperationRejected(Reason.NOT_ACCEPTED, seq)
-    return record
-
-
-def _matched(seq: int, lines: tuple[LineRow, ...], moved: Amounts, left: Amounts) -> Amounts:
-    """Return the units to reverse at each level, or reject the command if too few are left.
-
-    A line without a location applies both to the units that left and to those that arrived, so that
-    a part of a transfer is reversed at both ends.
+    The ledger shows the whole of the `deltas`, and cancels the part that later counts contain.
     """
-    wanted: Amounts = {}
-    unmatched = set(range(len(lines)))
-    default_location = next(iter(moved))[1]
-    for has_left in (True, False):
-        side = {key: each for key, each in left.items() if (moved[key] < 0) == has_left}
-        names = {*side, *[(sku, None) for sku, _ in side]}
-        own = {at: line for at, line in enumerate(lines) if (line.sku, line.location) in names}
-        unmatched -= own.keys()
-        wanted |= spread(own.values(), side, default_location)
-    wanted |= spread([lines[at] for at in sorted(unmatched)], {}, default_location)
-    check_within(wanted, left, Reason.NOT_RETURNABLE, seq)
-    return wanted
+    deltas = reversal.deltas
+    _check_part_is_unambiguous(transaction, reversal)
+    changes = _corrected_levels(transaction, reversal)
+    check_stock(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])
+    counted = {cell: deltas[cell] - change.delta for cell, change in changes.items()}
+    with already_counted(transaction, reversal.about, counted):
+        subject = reversal.allowance.store(reversal.totals_after)
+        transaction.record(Kind.REVERSE, reversal.about, on_hand_shifts(deltas.items()), subject)
+        if reversal.reverses_counts or any(change.has_counts for change in changes.values()):
+            transaction.annotate(counting.store_counts(transaction, changes))
+        elif reversal.about.reason == CORRECTION:
+            # Without the mark, this could be a return of protocol 3 that had the same reason.
+            transaction.annotate((), is_return=False)
+    counting.update_open_lines(transaction, changes)
 
 
-def _reference_of(record: Record) -> str:
-    """Return the reference of a sale, or "" if its operations have different references."""
-    references = {each.about.reference for each in record.effects if each.kind in SALE_KINDS}
-    return references.pop() if len(references) == 1 else ""
+def _check_part_is_unambiguous(transaction: Transaction, reversal: _Reversal) -> None:
+    """Reject a partial correction that the ledger could not tell from the whole.
+
+    A correction that equals a level's net change is read as undoing all events at that level. For a
+    part, that is only harmless if the events are ordinary movements that happened at the same time.
+    """
+    split_levels = reversal.allowance.split_levels(reversal.wanted)
+    timeline = Timeline.of(transaction)
+    for cell, delta in reversal.deltas.items():
+        if cell.key not in split_levels:
+            continue
+        events = timeline.events(timeline.index(reversal.allowance.record), cell.key)
+        net_change = sum([event.delta for event in events])
+        if delta != -net_change:
+            continue
+        times_us = {time.time_us for event in events if event.delta for time in event.times}
+        if len(times_us) > 1 or any(event.overwrites for event in events):
+            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *cell.key)
+
+
+def _corrected_levels(
+    transaction: Transaction, reversal: _Reversal
+) -> dict[LevelCell, counting.Change]:
+    """Return how each level really changes, given the counts that have followed the mistake."""
+    timeline = Timeline.of(transaction)
+    mistake = timeline.index(reversal.allowance.record)
+    is_last = reversal.allowance.is_completed_by(reversal.totals_after)
+    changes: dict[LevelCell, counting.Change] = {}
+    for cell, delta in reversal.deltas.items():
+        events = timeline.correction(mistake, cell.key, delta, is_last=is_last)
+        change = counting.undo_last_count(transaction, cell, mistake, events)
+        if change is None:
+            change = counting.resolve(transaction, cell, events)
+        if change.is_overwritten and change.delta:
+            # The later `set_on_hand` may or may not have relied on the figure that was wrong.
+            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *cell.key)
+        changes[cell] = change
+    return changes

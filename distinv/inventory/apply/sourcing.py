@@ -1,11 +1,15 @@
-"""Orders with a choice of locations or a safety stock."""
+"""Orders with a choice of locations or a safety stock.
+
+A level is *counted* here if a physical count already contains the order, which is then a late sale.
+Such a level can supply any quantity, because its stock does not change; see `late`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Collection
 
 from distinv.inventory.apply.holds import create
-from distinv.inventory.apply.late import Timing, key_of, late_time
+from distinv.inventory.apply.late import MovementRecorder, late_time
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
@@ -14,7 +18,7 @@ from distinv.inventory.apply.transaction import (
     shortage_rejection,
     shortages,
 )
-from distinv.inventory.protocol.commands import ReserveFrom, ShipFrom
+from distinv.inventory.protocol.commands import LineRow, ReserveFrom, ShipFrom, Sourcing
 from distinv.inventory.protocol.outcomes import ShortageRow, State
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import COUNT_MAX, LevelCell
@@ -27,128 +31,173 @@ _NAMED_LOCATIONS = 8
 
 @applies(ShipFrom)
 def _ship_from(transaction: Transaction, operation: ShipFrom) -> None:
-    timing = Timing.of(transaction, operation.about)
-    taken = _allocate(transaction, operation, timing)
+    recorder = MovementRecorder.of(transaction, operation.about)
+    taken = _allocate(transaction, operation, recorder)
     shifts = [(cell, -quantity, 0, 0) for cell, quantity in taken.items()]
-    timing.record(operation.kind, operation.about, shifts)
+    recorder.record(operation.kind, operation.about, shifts)
 
 
 @applies(ReserveFrom)
 def _reserve_from(transaction: Transaction, operation: ReserveFrom) -> None:
-    taken = _allocate(transaction, operation, Timing(transaction, None))
+    taken = _allocate(transaction, operation, MovementRecorder.never_late(transaction))
     state = State.COMMITTED if operation.ttl_us is None else State.HELD
     create(transaction, operation, taken.items(), state, operation.ttl_us)
 
 
 def _allocate(
-    transaction: Transaction, operation: ShipFrom | ReserveFrom, timing: Timing
+    transaction: Transaction, operation: ShipFrom | ReserveFrom, recorder: MovementRecorder
 ) -> dict[LevelCell, int]:
     """Return the quantity to take from each level, or reject the command."""
-    tables, sourcing = transaction.tables, operation.sourcing
-    has_choice = sourcing.locations is not None
-    fixed = tuple([line for line in operation.lines if line.location or not has_choice])
-    taken = dict(tables.summed(fixed, operation.location))
-    for cell in taken:
-        if not cell.location.sellable and not timing.is_counted(cell):
-            raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
+    if transaction.protocol < Since.ONE_COUNT_RULE:
+        checks_history = False  # Protocol 3 took a late sale from any counted level.
+    else:
+        checks_history = late_time(operation.about, transaction.time_us) != NEVER
+    allocation = _Allocation(transaction, operation.sourcing, recorder)
+    candidates = operation.sourcing.locations
+    if candidates is None:
+        allocation.take_placed(operation.lines, operation.location)
+    else:
+        placed = tuple([line for line in operation.lines if line.location])
+        unplaced = [line for line in operation.lines if not line.location]
+        allocation.take_placed(placed, operation.location)
+        allocation.take_unplaced(unplaced, candidates, checks_history=checks_history)
+    if allocation.short:
+        raise shortage_rejection(tuple(allocation.short))
+    limit = transaction.limits.lines_per_command
+    if len(allocation.taken) > limit:  # Splitting can turn one line into several.
+        raise OperationRejected(Reason.TOO_MANY_LINES, limit, len(allocation.taken))
+    return allocation.taken
 
-    def supply(cell: LevelCell) -> int:
-        return COUNT_MAX if timing.is_counted(cell) else max(0, cell.available - sourcing.keep)
 
-    short = shortages(taken.items(), supply)
-    if sourcing.locations is not None:
+class _Allocation:
+    """The levels that supply one order. Nothing is changed while they are chosen."""
+
+    def __init__(
+        self, transaction: Transaction, sourcing: Sourcing, recorder: MovementRecorder
+    ) -> None:
+        self._transaction = transaction
+        self._sourcing = sourcing
+        self._is_counted = recorder.is_counted
+        self._excluded: Collection[LevelCell] = ()
+        """The levels from which a late sale cannot have left."""
+        self.taken: dict[LevelCell, int] = {}
+        self.short: list[ShortageRow] = []
+
+    def take_placed(self, lines: tuple[LineRow, ...], default_location: str) -> None:
+        """Take the lines that have no choice of locations. Call this before `take_unplaced`."""
+        self.taken = dict(self._transaction.tables.summed(lines, default_location))
+        for cell in self.taken:
+            if not cell.location.sellable and not self._is_counted(cell):
+                raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
+        self.short += shortages(self.taken.items(), self._supply)
+
+    def take_unplaced(
+        self, lines: list[LineRow], candidates: tuple[str, ...], *, checks_history: bool
+    ) -> None:
+        """Take lines from the sellable ones among the candidate locations.
+
+        The goods of a late sale have already left. With `checks_history`, the choice must therefore
+        be the only plausible one.
+        """
+        tables = self._transaction.tables
         wanted: dict[str, int] = {}
-        for line in operation.lines:
-            if not line.location:
-                wanted[tables.item(line.sku).sku] = wanted.get(line.sku, 0) + line.quantity
-        names = list(dict.fromkeys(sourcing.locations))
-        sellable = [name for name in names if tables.location(name).sellable]
-        transaction.weight += len(wanted) * len(names) // 4
-        is_late = late_time(operation.about, transaction.time_us) != NEVER
-        is_checked = is_late and transaction.protocol >= Since.ONE_COUNT_RULE
-        empty = _never_stocked(transaction, wanted, sellable, timing) if is_checked else ()
+        for line in lines:
+            sku = tables.item(line.sku).sku  # This rejects an unknown item.
+            wanted[sku] = wanted.get(sku, 0) + line.quantity
+        distinct = list(dict.fromkeys(candidates))
+        sellable = [location for location in distinct if tables.location(location).sellable]
+        self._transaction.weight += len(wanted) * len(distinct) // 4
+        if checks_history:
+            self._excluded = self._never_stocked(wanted, sellable)
+        chosen = self._choose(wanted, sellable)
+        placed = dict(self.taken)
+        label = _label(chosen or distinct)
+        for sku, quantity in wanted.items():
+            found = self._take(sku, quantity, chosen)
+            if found < quantity:
+                self.short.append(ShortageRow(sku, label, quantity, found))
+        if checks_history:
+            for cell, quantity in self.taken.items():
+                was_chosen = quantity != placed.get(cell)
+                if was_chosen and self._is_counted(cell):
+                    self._check_certain(cell, sellable)
 
-        def offer(sku: str, name: str) -> int:
-            cell = tables.level(sku, name)
-            return 0 if cell in empty else max(0, supply(cell) - taken.get(cell, 0))
+    def _supply(self, cell: LevelCell) -> int:
+        """Return the units that a level can give to the whole order."""
+        if self._is_counted(cell):
+            return COUNT_MAX
+        return max(0, cell.available - self._sourcing.keep)
 
-        chosen = _choose(wanted, sellable, sourcing.split, offer)
-        named = dict(taken)
-        short += _take(transaction, wanted, chosen, _label(chosen or names), offer, taken)
-        for cell in taken if is_checked else ():
-            if taken[cell] != named.get(cell) and timing.is_counted(cell):
-                _check_certain(transaction, cell, sellable, timing)
-    if short:
-        raise shortage_rejection(short)
-    if len(taken) > transaction.limits.lines_per_command:
-        limit = transaction.limits.lines_per_command
-        raise OperationRejected(Reason.TOO_MANY_LINES, limit, len(taken))
-    return taken
+    def _offer(self, cell: LevelCell) -> int:
+        """Return the units that a level can give, beyond those that the order has already taken."""
+        if cell in self._excluded:
+            return 0
+        return max(0, self._supply(cell) - self.taken.get(cell, 0))
 
+    def _choose(self, wanted: dict[str, int], locations: list[str]) -> list[str]:
+        """Return the first location that has the whole order.
 
-def _never_stocked(
-    transaction: Transaction, wanted: dict[str, int], names: list[str], timing: Timing
-) -> set[LevelCell]:
-    """Return the counted levels that never had their item, where another counted level had it."""
-    found: set[LevelCell] = set()
-    for sku in wanted:
-        cells = list(filter(timing.is_counted, [transaction.tables.level(sku, at) for at in names]))
-        empty = [cell for cell in cells if not Timeline.of(transaction).was_stocked(cell)]
-        found.update(empty if empty != cells else ())
-    return found
+        If there is none, return all locations if the order may be split. Otherwise return the
+        location that lacks the fewest units, whose shortages the caller reports.
+        """
+        level = self._transaction.tables.level
+        lacking: dict[str, int] = {}
+        for location in locations:
+            lacking[location] = 0
+            for sku, quantity in wanted.items():
+                lacking[location] += max(0, quantity - self._offer(level(sku, location)))
+            if not lacking[location]:
+                return [location]
+        if self._sourcing.split or not locations:
+            return locations
+        return [min(locations, key=lambda location: lacking[location])]
 
+    def _take(self, sku: str, quantity: int, locations: list[str]) -> int:
+        """Take up to `quantity` units from the locations in order, and return how many it found."""
+        found = 0
+        for location in locations:
+            if found == quantity:
+                break
+            cell = self._transaction.tables.level(sku, location)
+            share = min(quantity - found, self._offer(cell))
+            if share:
+                self.taken[cell] = self.taken.get(cell, 0) + share
+                found += share
+        return found
 
-def _check_certain(
-    transaction: Transaction, cell: LevelCell, names: list[str], timing: Timing
-) -> None:
-    """Reject a late sale from a counted level if it may have left from an uncounted one."""
-    was_stocked = Timeline.of(transaction).was_stocked
-    is_empty = not was_stocked(cell)
-    for name in names:
-        other = transaction.tables.level(cell.item.sku, name)
-        if not timing.is_counted(other) and (was_stocked(other) if is_empty else other.on_hand):
-            raise OperationRejected(Reason.LOCATION_UNCERTAIN, *key_of(cell), name)
+    def _never_stocked(self, skus: Collection[str], locations: list[str]) -> set[LevelCell]:
+        """Return the counted levels that never had their item, where another counted level had."""
+        timeline = Timeline.of(self._transaction)
+        found: set[LevelCell] = set()
+        for sku in skus:
+            cells = [self._transaction.tables.level(sku, location) for location in locations]
+            counted = [cell for cell in cells if self._is_counted(cell)]
+            never_stocked = [cell for cell in counted if not timeline.was_stocked(cell)]
+            if len(never_stocked) < len(counted):
+                found.update(never_stocked)
+        return found
 
+    def _check_certain(self, cell: LevelCell, locations: list[str]) -> None:
+        """Reject a late sale from a counted level if it may have left from an uncounted one.
 
-def _choose(
-    wanted: dict[str, int], names: list[str], split: bool, offer: Callable[[str, str], int]
-) -> list[str]:
-    """Return the first location that has the whole order.
-
-    If there is none, return all locations if the order may be split. Otherwise return the location
-    that lacks the fewest units, whose shortages the caller reports.
-    """
-    lacking: dict[str, int] = {}
-    for name in names:
-        lacking[name] = sum([max(0, each - offer(sku, name)) for sku, each in wanted.items()])
-        if not lacking[name]:
-            return [name]
-    return names if split or not names else [min(names, key=lacking.__getitem__)]
-
-
-def _take(
-    transaction: Transaction,
-    wanted: dict[str, int],
-    names: list[str],
-    label: str,
-    offer: Callable[[str, str], int],
-    taken: dict[LevelCell, int],
-) -> tuple[ShortageRow, ...]:
-    """Add each SKU to `taken` from the locations in order, and return the shortages."""
-    short = []
-    for sku, quantity in wanted.items():
-        left = quantity
-        for name in names:
-            if share := left and min(left, offer(sku, name)):
-                cell = transaction.tables.level(sku, name)
-                taken[cell] = taken.get(cell, 0) + share
-                left -= share
-        if left:
-            short.append(ShortageRow(sku, label, quantity, quantity - left))
-    return tuple(short)
+        The sale would have to reduce the uncounted level, so a wrong guess would leave it too high.
+        """
+        timeline = Timeline.of(self._transaction)
+        was_stocked = timeline.was_stocked(cell)
+        for location in locations:
+            other = self._transaction.tables.level(cell.item.sku, location)
+            if self._is_counted(other):
+                continue
+            if was_stocked:
+                is_plausible = other.on_hand != 0
+            else:  # Even a level that is empty now is likelier than one that never had the item.
+                is_plausible = timeline.was_stocked(other)
+            if is_plausible:
+                raise OperationRejected(Reason.LOCATION_UNCERTAIN, *cell.key, location)
 
 
-def _label(names: list[str]) -> str:
-    return ", ".join(
-        names if len(names) <= _NAMED_LOCATIONS else [*names[:_NAMED_LOCATIONS], "..."]
-    )
+def _label(locations: list[str]) -> str:
+    """Return the text that stands for several locations in a shortage."""
+    if len(locations) > _NAMED_LOCATIONS:
+        locations = [*locations[:_NAMED_LOCATIONS], "..."]
+    return ", ".join(locations)

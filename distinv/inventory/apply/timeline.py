@@ -1,7 +1,7 @@
-"""Read a level's ledger lines as events, each with the moment at which it happened.
+"""Read a level's ledger lines as events, each with the time at which it happened.
 
 The ledger is in the order of entry. A back-dated movement or count has its own time, and a
-correction has the moments of what it corrects. `counting` computes levels from these events.
+correction has the times of what it corrects. `counting` computes levels from these events.
 
 A command may read only a limited amount of history. The cost depends on the records alone, and not
 on how a server has stored or cached them, so all servers reject the same commands. A server sends
@@ -11,20 +11,22 @@ no heartbeats meanwhile, so the budget must take well under `Timing.suspect_floo
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
-from distinv.inventory.apply.late import key_of, late_time
+from distinv.inventory.apply.late import late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import step_of
 from distinv.inventory.protocol.commands import Kind, NeverLate
 from distinv.inventory.protocol.history import (
+    CORRECTION,
     LATE_KINDS,
     NON_MOVING_KINDS,
     RETURNED,
     Counted,
     Effect,
+    LastCount,
     LineEffect,
     PartlyReversed,
     Record,
@@ -34,35 +36,23 @@ from distinv.inventory.protocol.history import (
 )
 from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state.cells import LevelCell
+from distinv.inventory.state.cells import LevelCell, LevelKey
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import Row
 
-Key: TypeAlias = tuple[str, str]
-
 BUDGET = 200_000
 """The history that one command may read, in decoded lines. The costs below use the same unit."""
-_RECORD_COST, _EVENT_COST, _BLOCK_COST = 4, 4, 80
+_EFFECT_COST = 4
+_STEP_COST = 4
+_BLOCK_COST = 80
 _BLOCK_SEQS = 64
-_OVERWRITING = Kind.SET_ON_HAND, Kind.APPLY_COUNT
-_PLAIN = LATE_KINDS - {Kind.REVERSE}
+"""Number of consecutive seqs that are charged as one block, however they are really stored."""
 _DEPTH_MAX = 50
 """Maximum length of a series of reversals in which each reverses the one before."""
+_OVERWRITING_KINDS = Kind.SET_ON_HAND, Kind.APPLY_COUNT
+_ORDINARY_KINDS = LATE_KINDS - {Kind.REVERSE}
 
-
-class Moment(msgspec.Struct, frozen=True, gc=False):
-    time_us: int
-    seq: int
-    is_late: bool
-    """Whether a count that was entered earlier can contain the event."""
-    step: int = NEVER
-    """For the moment of a count, its `Count.step`."""
-
-    def is_in(self, count: Count) -> bool:
-        """Return whether a count contains the event. Equal times go by the order of entry."""
-        if self.seq < count.seq or (self.seq == count.seq and self.step < count.step):
-            return self.time_us <= count.time_us
-        return self.is_late and self.time_us < count.time_us
+# --- events -----------------------------------------------------------------------------------
 
 
 class Count(NamedTuple):
@@ -70,69 +60,155 @@ class Count(NamedTuple):
 
     time_us: int
     seq: int
+    """The command that recorded the count."""
     step: int
     """The position of the count's effect in the command at `seq`, from 1. 0 before protocol 4."""
     applied_seq: int
+    """The command that applied the count, or 0 for a line of an open stocktake."""
     quantity: int = 0
 
     @classmethod
-    def of_line(cls, line: CountLineRow, applied_seq: int) -> Count:
+    def of_line(cls, line: CountLineRow, applied_seq: int = 0) -> Count:
         return cls(line.time_us, line.seq, step_of(line), applied_seq, line.counted)
+
+    @classmethod
+    def of_last(cls, last: LastCount) -> Count:
+        """Convert a level's stored last count, which has no quantity."""
+        return cls(last.time_us, last.seq, last.step, last.applied_seq)
+
+    def as_last(self) -> LastCount:
+        """Convert to a level's stored last count, which keeps the step in an unused field."""
+        return LastCount(self.seq, self.time_us, self.applied_seq, earlier_time_us=self.step)
+
+    @property
+    def instant(self) -> tuple[int, int]:
+        """The time and seq, which order the count among commands."""
+        return self.time_us, self.seq
+
+    def is_after(self, other: Count) -> bool:
+        """Compare all fields but the quantity, which one of the counts may lack."""
+        return self[:-1] > other[:-1]
+
+    def is_tied_with(self, other: Count) -> bool:
+        """Return whether nothing shows which of two counts happened first."""
+        return self.instant == other.instant and self.step == other.step
+
+
+class EventTime(msgspec.Struct, frozen=True, gc=False):
+    """The time at which an event happened, and the point at which it was entered."""
+
+    time_us: int
+    seq: int
+    is_late: bool
+    """Whether a count that was entered earlier can contain the event."""
+    step: int = NEVER
+    """For the time of a count, its `Count.step`."""
+
+    def is_in(self, count: Count) -> bool:
+        """Return whether a count contains the event. Equal times go by the order of entry."""
+        if self.seq == count.seq:
+            was_entered_first = self.step < count.step
+        else:
+            was_entered_first = self.seq < count.seq
+        if was_entered_first:
+            return self.time_us <= count.time_us
+        return self.is_late and self.time_us < count.time_us
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
+    """A movement, a count or another `set_on_hand` at one level, or the correction of one."""
+
     delta: int
     """The units that were booked. For a count, this is a variance, and nothing has moved."""
-    moments: tuple[Moment, ...]
-    """Several moments mean that the event happened at one of them."""
+    times: tuple[EventTime, ...]
+    """Several times mean that the event happened at one of them."""
     overwrites: int = 0
     """1 for a count or another `set_on_hand`, and -1 for its reversal."""
     count: Count | None = None
 
+    @property
+    def is_withdrawal(self) -> bool:
+        """Whether the event reverses a count or another `set_on_hand`."""
+        return self.overwrites < 0
 
-class Line(msgspec.Struct, frozen=True, gc=False):
-    """A line of a ledger record."""
+    def inverse(self) -> Event:
+        """Return the event that makes it as if this one had never happened."""
+        return Event(-self.delta, self.times, -self.overwrites, self.count)
+
+
+# --- ledger records ---------------------------------------------------------------------------
+
+
+class BookedLine(msgspec.Struct, frozen=True, gc=False):
+    """A line of a ledger record, with its place in that record."""
 
     effect: Effect
-    number: int
-    """The index of the effect in its record."""
-    at: int
+    effect_index: int
+    index: int
     """The index of the line in its effect."""
     row: LineEffect
-    moments: tuple[Moment]
+    times: tuple[EventTime]
+    """The effect's own time, in the form that `Event` needs."""
 
 
 class Booking(msgspec.Struct, gc=False):
     """A ledger record, indexed by level."""
 
     record: Record
-    lines: dict[Key, tuple[Line, ...]] = {}
-    events: dict[Key, list[Event]] = {}
-    counted_at: dict[Key, list[int]] = {}
+    lines: dict[LevelKey, tuple[BookedLine, ...]] = {}
+    """The lines that can move stock."""
+    counting_effects: dict[LevelKey, list[int]] = {}
     """The indexes of the effects that counted each level."""
-    length: int = 0
+    effect_count: int = 0
+    """Number of effects that have been indexed."""
+    events: dict[LevelKey, list[Event]] = {}
+    """The cache of `Timeline.events`."""
 
     def extend(self, effects: Iterable[Effect]) -> None:
+        """Index further effects. The record of the current command grows while it is read."""
         self.events.clear()
-        for number, effect in enumerate(effects, self.length):
-            subject, self.length = effect.subject, number + 1
+        for effect in effects:
+            subject = effect.subject
             if effect.kind not in NON_MOVING_KINDS:
-                moments = (_moment_of(self.record, effect),)
-                for at, row in enumerate(effect.lines):
-                    key, line = (row.sku, row.location), Line(effect, number, at, row, moments)
-                    self.lines[key] = (*self.lines[key], line) if key in self.lines else (line,)
-                    if type(subject) is Counted:
-                        self.counted_at.setdefault(key, []).append(number)
-            elif type(subject) is CountRow and effect.kind == Kind.RECORD_COUNT:
-                for each in subject.lines:
-                    self.counted_at.setdefault((each.sku, subject.location), []).append(number)
+                self._index_lines(effect)
+            elif effect.kind == Kind.RECORD_COUNT and type(subject) is CountRow:
+                for line in subject.lines:
+                    key = line.sku, subject.location
+                    self.counting_effects.setdefault(key, []).append(self.effect_count)
+            self.effect_count += 1
+
+    def _index_lines(self, effect: Effect) -> None:
+        times = (_time_of(self.record, effect),)
+        for index, row in enumerate(effect.lines):
+            key = row.sku, row.location
+            line = BookedLine(effect, self.effect_count, index, row, times)
+            self.lines[key] = (*self.lines.get(key, ()), line)
+            if type(effect.subject) is Counted:
+                self.counting_effects.setdefault(key, []).append(self.effect_count)
+
+    def times_of(self, key: LevelKey, line: BookedLine) -> tuple[EventTime, ...]:
+        """Return the times of a line, placed among the command's own counts of its level.
+
+        A movement has no step, so it is taken to follow the counts that have its seq. If it was
+        entered before them, it gets the previous seq. Between two counts, it gets both seqs.
+        """
+        counts = self.counting_effects.get(key)
+        if not counts or line.effect_index >= counts[-1]:
+            return line.times
+        (own,) = line.times
+        before_counts = EventTime(own.time_us, own.seq - 1, own.is_late)
+        if line.effect_index < counts[0]:
+            return (before_counts,)
+        return before_counts, own
 
 
-def _moment_of(record: Record, effect: Effect) -> Moment:
+def _time_of(record: Record, effect: Effect) -> EventTime:
+    """Return the time that a back-dated movement states, or else the time of its command."""
     stated = effect.about.occurred
     if type(stated) is int and stated < record.time_us and effect.kind in LATE_KINDS:
-        return Moment(stated, record.seq, late_time(effect.about, record.time_us) != NEVER)
-    return Moment(record.time_us, record.seq, False)
+        is_late = late_time(effect.about, record.time_us) != NEVER
+        return EventTime(stated, record.seq, is_late)
+    return EventTime(record.time_us, record.seq, False)
 
 
 class Timeline:
@@ -141,188 +217,316 @@ class Timeline:
     def __init__(self, transaction: Transaction) -> None:
         self._transaction = transaction
         self._salvage = transaction.tables.database.state.salvage
-        self._left = BUDGET
+        self._budget_left = BUDGET
         current = Record(transaction.seq, transaction.time_us, "", ())
         self._bookings = {current.seq: Booking(current)}
-        self._rows: dict[int, Row] = {}
-        self._blocks: set[int] = set()
-        self._sales: dict[int, bool] = {}
-        self._stocktakes: dict[int, dict[str, CountLineRow]] = {}
-        self._earlier: dict[int, int] = {}
+        self._row_cache: dict[int, Row] = {}
+        self._charged_blocks: set[int] = set()
+        self._is_sale: dict[int, bool] = {}
+        self._stocktake_lines: dict[int, dict[str, CountLineRow]] = {}
+        self._older_seqs: dict[int, int] = {}
         """The highest seq that is known to be older than each time."""
 
     @classmethod
     def of(cls, transaction: Transaction) -> Timeline:
+        """Return the command's one timeline, so that all its operations share the budget."""
         if not isinstance(transaction.timeline, cls):
             transaction.timeline = cls(transaction)
         return transaction.timeline
 
     def charge(self, cost: int) -> None:
-        self._left -= cost
-        if self._left < 0:
+        """Spend a part of the budget, and reject the command if it is exhausted."""
+        self._budget_left -= cost
+        if self._budget_left < 0:
             raise OperationRejected(Reason.HISTORY_TOO_LONG)
+
+    # --- reading commands ---------------------------------------------------------------------
 
     def booking(self, seq: int) -> Booking | None:
         """Return a command, or None if it is archived or lost. The current one is included."""
-        transaction, known = self._transaction, self._bookings.get(seq)
-        if known and seq == transaction.seq and (new := transaction.effects[known.length :]):
-            known.extend(decode_effects(seq, msgspec.msgpack.encode(new)))
-        if known or (record := transaction.tables.ledger.record(seq, self._rows)) is None:
+        if seq == self._transaction.seq:
+            return self._current_booking()
+        known = self._bookings.get(seq)
+        if known is not None:
             return known
-        cost = 0 if seq // _BLOCK_SEQS in self._blocks else _BLOCK_COST
-        self._blocks.add(seq // _BLOCK_SEQS)
+        record = self._transaction.tables.ledger.record(seq, self._row_cache)
+        if record is None:
+            return None
+        self._charge_reading(record)
+        return self.index(record)
+
+    def _current_booking(self) -> Booking:
+        """Return the command that is being applied, with the effects that it has had so far."""
+        seq = self._transaction.seq
+        booking = self._bookings[seq]
+        new_effects = self._transaction.effects[booking.effect_count :]
+        if new_effects:  # They are plain tuples, which the ledger's encoding turns into structs.
+            booking.extend(decode_effects(seq, msgspec.msgpack.encode(new_effects)))
+        return booking
+
+    def _charge_reading(self, record: Record) -> None:
+        """Charge for decoding a record, and for decompressing its block if that is a new one."""
+        cost = 0
+        block = record.seq // _BLOCK_SEQS
+        if block not in self._charged_blocks:
+            self._charged_blocks.add(block)
+            cost += _BLOCK_COST
         for effect in record.effects:
             if effect.kind != Kind.KEY:  # Servers that began with schema 2 disagree about keys.
-                cost += _RECORD_COST + len(effect.lines) + len(getattr(effect.subject, "lines", ()))
+                cost += _EFFECT_COST + len(effect.lines) + len(getattr(effect.subject, "lines", ()))
         self.charge(cost)
-        return self.index(record)
 
     def index(self, record: Record) -> Booking:
         """Return the booking of a record that has been read and charged."""
-        if (booking := self._bookings.get(record.seq)) is None:
-            booking = self._bookings[record.seq] = Booking(record)
+        booking = self._bookings.get(record.seq)
+        if booking is None:
+            booking = Booking(record)
             booking.extend(record.effects)
+            self._bookings[record.seq] = booking
         return booking
+
+    # --- following a level's chain of commands ------------------------------------------------
 
     def is_before(self, seq: int, count: Count) -> bool:
         """Return whether the command at `seq` was certainly entered before a count happened."""
         if seq < self._salvage.seq:  # A salvaged level may lack its last commands.
-            return (self._salvage.time_us, self._salvage.seq) < count[:2]
-        if seq <= self._earlier.get(count.time_us, 0):
+            return (self._salvage.time_us, self._salvage.seq) < count.instant
+        if seq <= self._older_seqs.get(count.time_us, 0):
             return True
-        if seq <= (horizon := self._transaction.tables.ledger.horizon).seq:
-            return (horizon.time_us, horizon.seq) < count[:2]
-        if (booking := self.booking(seq)) is None:
+        horizon = self._transaction.tables.ledger.horizon
+        if seq <= horizon.seq:  # The command is archived, so only an upper bound is known.
+            return (horizon.time_us, horizon.seq) < count.instant
+        booking = self.booking(seq)
+        if booking is None:
             return False
         if booking.record.time_us < count.time_us:
-            self._earlier[count.time_us] = seq
-        return (booking.record.time_us, seq) < count[:2]
+            self._older_seqs[count.time_us] = seq  # The count's other levels can skip the read.
+        return (booking.record.time_us, seq) < count.instant
 
-    def step(self, cell: LevelCell, seq: int) -> Booking:
+    def booking_in_chain(self, cell: LevelCell, seq: int) -> Booking:
         """Return a command in a level's chain, or reject the command if it cannot be used."""
         booking = self.booking(seq)
-        self.charge(_EVENT_COST)
-        if booking is None or seq < self._salvage.seq or key_of(cell) not in booking.lines:
-            raise OperationRejected(Reason.HISTORY_MISSING, *key_of(cell))
+        self.charge(_STEP_COST)
+        if booking is None or seq < self._salvage.seq or cell.key not in booking.lines:
+            raise OperationRejected(Reason.HISTORY_MISSING, *cell.key)
         return booking
 
-    def skip_movements(self, cell: LevelCell, seq: int, count: Count | None) -> list[Line]:
+    def ordinary_movements(
+        self, cell: LevelCell, seq: int, count: Count | None
+    ) -> list[BookedLine]:
         """Return the run of ordinary movements from `seq` back that were entered after a count.
 
         Most of a history consists of these, and none of them can end the search for a count.
         """
-        key, run = key_of(cell), []
-        since_us = count.time_us if count else -1
-        floor = max(self._salvage.seq, self._earlier.get(since_us, 0))
-        while seq > floor and (booking := self.booking(seq)) and booking.record.time_us > since_us:
-            lines = booking.lines.get(key, ())
-            if len(lines) != 1 or booking.counted_at or lines[0].effect.kind not in _PLAIN:
+        key = cell.key
+        count_us = -1 if count is None else count.time_us
+        floor_seq = max(self._salvage.seq, self._older_seqs.get(count_us, 0))
+        run = []
+        while seq > floor_seq:
+            booking = self.booking(seq)
+            if booking is None or booking.record.time_us <= count_us:
                 break
-            self.charge(_EVENT_COST)
-            run.append(lines[0])
-            seq = lines[0].row.previous
+            lines = booking.lines.get(key, ())
+            if len(lines) != 1 or booking.counting_effects:
+                break
+            line = lines[0]
+            if line.effect.kind not in _ORDINARY_KINDS:
+                break
+            self.charge(_STEP_COST)
+            run.append(line)
+            seq = line.row.previous
         return run
 
     def was_stocked(self, cell: LevelCell) -> bool:
-        """Return whether a level may ever have had stock."""
-        seq = cell.chain
-        while seq and not cell.on_hand and (booking := self.booking(seq)):
-            lines = [each.row for each in booking.lines.get(key_of(cell), ())]
-            self.charge(len(lines))
-            if not lines or any(line.delta for line in lines):
-                break
-            seq = lines[0].previous
-        return bool(seq)
+        """Return whether a level may ever have had stock.
 
-    def events(self, booking: Booking, key: Key, depth: int = 0) -> list[Event]:
-        """Return the events of a command at one level, in order."""
+        A level whose ledger lines are all 0, such as counts of an empty shelf, never had any.
+        """
+        if cell.on_hand:
+            return cell.chain != 0
+        seq = cell.chain
+        while seq:
+            booking = self.booking(seq)
+            if booking is None:
+                return True
+            lines = booking.lines.get(cell.key, ())
+            self.charge(len(lines))
+            if not lines or any(line.row.delta for line in lines):
+                return True
+            seq = lines[0].row.previous
+        return False
+
+    # --- turning lines into events ------------------------------------------------------------
+
+    def events(self, booking: Booking, key: LevelKey, depth: int = 0) -> list[Event]:
+        """Return the events of a command at one level, in order.
+
+        `depth` is the number of reversals that were followed to reach the command.
+        """
         if depth > _DEPTH_MAX:
             raise OperationRejected(Reason.HISTORY_TOO_LONG)
         if key not in booking.events:
-            booking.events[key] = list(self._read(booking, key, depth))
+            booking.events[key] = list(self._read_events(booking, key, depth))
         self.charge(len(booking.events[key]))
         return booking.events[key]
 
     def correction(
-        self, booking: Booking, key: Key, delta: int, depth: int = 0, *, is_last: bool
+        self, mistake: Booking, key: LevelKey, delta: int, depth: int = 0, *, is_last: bool
     ) -> list[Event]:
         """Return the events that correct a command by `delta` at one level.
 
-        The last part of a reversal replaces the earlier parts of a count, and withdraws it.
+        A `delta` that cancels the command's net change undoes each of its events. Any other is a
+        part, and becomes one movement at the time of the mistake. `is_last` means that the part
+        completes the command's reversal.
         """
-        events = self.events(booking, key, depth)
-        whole = [Event(-each.delta, each.moments, -each.overwrites, each.count) for each in events]
-        if not (rest := delta + sum([each.delta for each in events])):
-            return whole[::-1]
-        self.charge(sum([len(each.moments) for each in events]))
-        # Of several counts at one instant, a part can only mean the one that prevailed.
-        last = {
-            each[:2]: each.step for each in sorted([each.count for each in events if each.count])
-        }
-        meant = [
-            each for each in events if not each.count or each.count.step == last[each.count[:2]]
-        ]
-        moments = tuple(dict.fromkeys([moment for each in meant for moment in each.moments]))
-        if is_last and any(each.count for each in events):
-            return [*whole[::-1], Event(rest, moments)]
-        return [Event(delta, moments)]
+        events = self.events(mistake, key, depth)
+        inverses = [event.inverse() for event in reversed(events)]
+        remainder = delta + sum([event.delta for event in events])
+        if not remainder:
+            return inverses
+        self.charge(sum([len(event.times) for event in events]))
+        times = _possible_times_of_part(events)
+        if is_last and any(event.count is not None for event in events):
+            # The count is withdrawn as a whole, and the remainder cancels the earlier parts.
+            return [*inverses, Event(remainder, times)]
+        return [Event(delta, times)]
 
-    def _read(self, booking: Booking, key: Key, depth: int) -> Iterator[Event]:
-        record, counts = booking.record, booking.counted_at.get(key)
+    def _read_events(self, booking: Booking, key: LevelKey, depth: int) -> Iterator[Event]:
+        """Yield the events of a command's lines at one level.
+
+        An `ALREADY_COUNTED` line is no event, because it only follows from the other events.
+        """
         for line in booking.lines[key]:
-            effect, delta, (own,) = line.effect, line.row.delta, line.moments
-            moments: tuple[Moment, ...] = line.moments
-            if counts and line.number < counts[-1]:  # It precedes a count in the same command.
-                earlier = Moment(own.time_us, own.seq - 1, own.is_late)
-                moments = (earlier,) if line.number < counts[0] else (earlier, own)
+            effect = line.effect
+            times = booking.times_of(key, line)
             if isinstance(effect.subject, (Reversed, PartlyReversed)):
-                yield from self._reversal(record, line, effect.subject.seq, moments, depth)
-            elif effect.kind in _OVERWRITING:
-                if count := self._count(record, line):
-                    moments = (Moment(count.time_us, count.seq, True, count.step),)
-                yield Event(delta, moments, 1, count)
+                as_booked = Event(line.row.delta, times)
+                yield from self._reversal_events(
+                    booking.record, effect, effect.subject, key, as_booked, depth
+                )
+            elif effect.kind in _OVERWRITING_KINDS:
+                count = self._count_behind(booking.record, line)
+                if count is not None:
+                    times = (EventTime(count.time_us, count.seq, is_late=True, step=count.step),)
+                yield Event(line.row.delta, times, overwrites=1, count=count)
             elif effect.kind != Kind.ALREADY_COUNTED:
-                yield Event(delta, moments)
+                yield Event(line.row.delta, times)
 
-    def _reversal(
-        self, record: Record, booked: Line, seq: int, moments: tuple[Moment, ...], depth: int
+    def _reversal_events(
+        self,
+        record: Record,
+        effect: Effect,
+        subject: Reversed | PartlyReversed,
+        key: LevelKey,
+        as_booked: Event,
+        depth: int,
     ) -> list[Event]:
-        effect, line, reason = booked.effect, booked.row, booked.effect.about.reason
-        key = line.sku, line.location
-        moves = effect.is_return or reason == RETURNED or type(effect.about.occurred) is NeverLate
-        if moves and not effect.recounts:
-            return [Event(line.delta, moments)]
-        if (original := self.booking(seq)) is None:
-            if effect.recounts:
-                raise OperationRejected(Reason.HISTORY_MISSING, *key)
-            # The mistake precedes the entry of its correction, whatever time that states.
-            entered = [Moment(record.time_us, each.seq, False) for each in moments]
-            return [Event(line.delta, (Moment(0, 0, True), *entered))]
-        if seq not in self._sales:
-            self._sales[seq] = is_sale(original.record)
-        # Protocol 3 did not record `is_return`.
-        if key not in original.lines or (reason not in ("", "correction") and self._sales[seq]):
-            return [Event(line.delta, moments)]
-        if reason and effect.is_return is None and self._sales[seq]:
-            # With a location, this "correction" was a return, and the ledger does not say so.
-            sold = self.events(original, key, depth + 1) if line.delta else []
-            return [Event(line.delta, (*moments, *[at for each in sold for at in each.moments]))]
-        is_last = isinstance(effect.subject, Reversed)
-        return self.correction(original, key, line.delta, depth + 1, is_last=is_last)
+        """Return the events of one line of a reversal.
 
-    def _count(self, record: Record, booked: Line) -> Count | None:
-        """Return the physical count behind a line. Protocols 1 and 2 did not record any."""
-        subject, recounts, line = booked.effect.subject, booked.effect.recounts, booked.row
+        A return is the movement `as_booked`, but a correction has the times of what it corrects.
+        """
+        if _states_that_goods_moved(effect):
+            return [as_booked]
+        original = self.booking(subject.seq)
+        if original is None:
+            if effect.recounts:  # The count that the reversal withdrew is unknown.
+                raise OperationRejected(Reason.HISTORY_MISSING, *key)
+            return [_at_any_earlier_time(as_booked, record)]
+        # Protocol 3 did not record `is_return`, so its returns must be recognized.
+        if key not in original.lines:
+            return [as_booked]  # The goods went to another location.
+        reason = effect.about.reason
+        if reason and self._was_sale(original.record):
+            if reason != CORRECTION:
+                return [as_booked]
+            if effect.is_return is None:
+                return [self._return_or_correction(as_booked, original, key, depth)]
+        is_last = isinstance(subject, Reversed)
+        return self.correction(original, key, as_booked.delta, depth + 1, is_last=is_last)
+
+    def _return_or_correction(
+        self, as_booked: Event, sale: Booking, key: LevelKey, depth: int
+    ) -> Event:
+        """Give a "correction" of a sale that protocol 3 booked both its own and the sale's times.
+
+        It was a return if the caller named a location, and the ledger does not say so.
+        """
+        times = list(as_booked.times)
+        if as_booked.delta:
+            for event in self.events(sale, key, depth + 1):
+                times += event.times
+        return Event(as_booked.delta, tuple(times))
+
+    def _was_sale(self, record: Record) -> bool:
+        """Return `is_sale`, which is cached because each line of a large reversal asks for it."""
+        if record.seq not in self._is_sale:
+            self._is_sale[record.seq] = is_sale(record)
+        return self._is_sale[record.seq]
+
+    def _count_behind(self, record: Record, line: BookedLine) -> Count | None:
+        """Return the physical count behind a line that overwrites a level.
+
+        There is none for a plain `set_on_hand`, and protocols 1 and 2 did not record any.
+        """
+        subject = line.effect.subject
         if isinstance(subject, Counted):
-            step = booked.number + 1 if recounts else 0
-            quantity = recounts[booked.at].quantity if recounts else line.on_hand
-            return Count(subject.time_us, record.seq, step, record.seq, quantity)
+            return _count_of_set_on_hand(record.seq, subject.time_us, line)
         if not isinstance(subject, CountRow):
             return None
-        if subject.id not in self._stocktakes:
+        counted = self._lines_of_stocktake(subject).get(line.row.sku)
+        if counted is None:
+            raise OperationRejected(Reason.HISTORY_MISSING, line.row.sku, line.row.location)
+        if not counted.seq:
+            return None
+        return Count.of_line(counted, applied_seq=record.seq)
+
+    def _lines_of_stocktake(self, subject: CountRow) -> dict[str, CountLineRow]:
+        """Return an applied stocktake's lines by SKU. Its effect has only the superseded ones."""
+        if subject.id not in self._stocktake_lines:
             row = self._transaction.tables.counts.get(subject.id) or subject
             self.charge(len(row.lines))
-            self._stocktakes[subject.id] = {each.sku: each for each in row.lines}
-        if (found := self._stocktakes[subject.id].get(line.sku)) is None:
-            raise OperationRejected(Reason.HISTORY_MISSING, line.sku, line.location)
-        return Count.of_line(found, record.seq) if found.seq else None
+            self._stocktake_lines[subject.id] = {line.sku: line for line in row.lines}
+        return self._stocktake_lines[subject.id]
+
+
+def _count_of_set_on_hand(seq: int, time_us: int, line: BookedLine) -> Count:
+    """Return the count that a `set_on_hand` recorded and applied in the command at `seq`."""
+    if line.effect.recounts:
+        step = line.effect_index + 1
+        quantity = line.effect.recounts[line.index].quantity
+    else:  # Protocol 3 had no steps, and always set the level to the counted quantity.
+        step = 0
+        quantity = line.row.on_hand
+    return Count(time_us, seq, step, applied_seq=seq, quantity=quantity)
+
+
+def _states_that_goods_moved(reversal: Effect) -> bool:
+    """Return whether a reversal's own fields show that it is a movement, and not a correction."""
+    if reversal.recounts:
+        return False  # The reversal of a count is a correction, whatever its reason.
+    if reversal.is_return or reversal.about.reason == RETURNED:
+        return True
+    return type(reversal.about.occurred) is NeverLate
+
+
+def _at_any_earlier_time(correction: Event, record: Record) -> Event:
+    """Date the correction of an archived or lost command, whose time is unknown.
+
+    The mistake lies between the start of the history and the entry of its correction, whatever time
+    the correction states.
+    """
+    earliest = EventTime(0, 0, is_late=True)
+    latest = [EventTime(record.time_us, time.seq, is_late=False) for time in correction.times]
+    return Event(correction.delta, (earliest, *latest))
+
+
+def _possible_times_of_part(events: list[Event]) -> tuple[EventTime, ...]:
+    """Return the times of those events that a partial correction may refer to, without repeats."""
+    # Of several counts at one instant, a part can only mean the one that prevailed.
+    counts = sorted([event.count for event in events if event.count is not None])
+    last_steps = {count.instant: count.step for count in counts}
+    times: list[EventTime] = []
+    for event in events:
+        if event.count is None or event.count.step == last_steps[event.count.instant]:
+            times += event.times
+    return tuple(dict.fromkeys(times))

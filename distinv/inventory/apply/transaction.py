@@ -50,11 +50,9 @@ class Transaction(msgspec.Struct):
     time_us: int
     actor: str
     undoable: bool
-    """Whether the transaction keeps an undo log, which allows a partly applied command to be
-    undone.
-    """
+    """Whether the transaction keeps an undo log, with which a rejected command is rolled back."""
     protocol: int
-    at: int = -1
+    operation_index: int = -1
     """Index of the operation that is being applied, or -1 before the first."""
     effects: list[tuple[Any, ...]] = []
     """One `history.Effect` per operation, as a plain tuple."""
@@ -72,14 +70,15 @@ class Transaction(msgspec.Struct):
     subjects: list[Subject] = []
     """The affected reservations and stocktakes, in their state after each operation."""
     already_counted: tuple[tuple[str, str, int], ...] = ()
-    changes: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
-    """The undo log, which is kept only if the transaction is `undoable`."""
+    """The movements that a count contained, as (sku, location, delta), for the outcome."""
+    undo_log: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
+    """The calls that undo the changes so far. They are kept only if `undoable` is set."""
     timeline: object = None
     """The `Timeline` of a command that has read the history."""
 
     def undo(self) -> None:
         """Roll back every operation applied so far."""
-        for function, arguments in reversed(self.changes):
+        for function, arguments in reversed(self.undo_log):
             function(*arguments)
         self.tables.thresholds.forget_crossed()
         self.tables.backorders.forget_touched()
@@ -87,7 +86,7 @@ class Transaction(msgspec.Struct):
     def add_undo(self, function: Callable[..., object], *arguments: Any) -> None:
         """Register a call that undoes the change that is about to be made."""
         if self.undoable:
-            self.changes.append((function, arguments))
+            self.undo_log.append((function, arguments))
 
     def record(
         self,
@@ -107,30 +106,40 @@ class Transaction(msgspec.Struct):
             if self.undoable:
                 self._add_level_undo(shifts)
             self.shifts += shifts
-            lines = self.tables.shift_levels(shifts, self.seq, kind not in NON_MOVING_KINDS)
+            is_movement = kind not in NON_MOVING_KINDS
+            lines = self.tables.shift_levels(shifts, self.seq, is_movement)
             self.weight += len(lines)
         self.weight += 1
         if subject is None and item is None:
             self.effects.append((kind, about, lines, item, location))
             return
-        rows = (item, location) if subject is None else (item, location, subject)
-        self.effects.append(
-            (kind, about, lines, *(rows if self.protocol >= Since.ORDERS else in_protocol_2(rows)))
-        )
+        rows: Sequence[object] = (item, location) if subject is None else (item, location, subject)
+        if self.protocol < Since.ORDERS:  # Older servers must store the same bytes.
+            rows = in_protocol_2(rows)
+        self.effects.append((kind, about, lines, *rows))
         if isinstance(subject, ReservationRow | CountRow):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
 
     def annotate(self, recounts: tuple[Recount, ...], is_return: bool | None = None) -> None:
-        """Set the fields of protocol 4 in the last effect, which must have a subject."""
+        """Set the fields of protocol 4 in the last effect, which must have a subject.
+
+        They are the trailing fields of `history.Effect`, and are omitted if both are empty.
+        """
         if recounts or is_return is not None:
-            self.effects[-1] += recounts, is_return
+            self.effects[-1] += (recounts, is_return)
 
     def _add_level_undo(self, shifts: Iterable[Shift]) -> None:
         for shift in shifts:
             cell = shift[0]
-            was = cell.version, cell.chain
-            self.add_undo(self.tables.restore_level, shift, cell.item, cell.location, *was)
+            self.add_undo(
+                self.tables.restore_level, shift, cell.item, cell.location, cell.version, cell.chain
+            )
+
+
+def on_hand_shifts(changes: Iterable[tuple[LevelCell, int]]) -> list[Shift]:
+    """Return shifts that change only `on_hand`, and neither `reserved` nor `committed`."""
+    return [(cell, delta, 0, 0) for cell, delta in changes]
 
 
 OperationT = TypeVar("OperationT", bound=Operation)
@@ -155,13 +164,13 @@ def applies(kind: type[OperationT]) -> Callable[[Apply[OperationT]], Apply[Opera
 
 def check_for_sale(wanted: Collection[tuple[LevelCell, int]]) -> None:
     """Reject the command unless every quantity is available at a sellable location."""
-    short = False
+    is_short = False
     for cell, quantity in wanted:
         if not cell.location.sellable:
             raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
         if cell.on_hand < quantity + cell.reserved + cell.committed + cell.waiting:
-            short = True
-    if short:
+            is_short = True  # A later line may still be unsellable, which takes precedence.
+    if is_short:
         raise shortage_rejection(shortages(wanted, _AVAILABLE))
 
 
@@ -175,7 +184,8 @@ def check_available(wanted: Collection[tuple[LevelCell, int]]) -> None:
             raise shortage_rejection(shortages(wanted, _FREE))
 
 
-_AVAILABLE, _FREE = attrgetter("available"), attrgetter("free")
+_AVAILABLE = attrgetter("available")
+_FREE = attrgetter("free")
 
 
 def shortages(
@@ -195,13 +205,21 @@ def shortage_rejection(
     several: Reason = Reason.SEVERAL_TOO_FEW,
 ) -> OperationRejected:
     """Build a rejection whose message describes the first shortage and counts the others."""
-    first = short[0]
-    values = (first.requested, first.sku, first.location, first.available)
     if len(short) == 1:
-        return OperationRejected(one, *values, detail=Shortages(short))
-    return OperationRejected(several, *values, len(short) - 1, detail=Shortages(short))
+        return first_shortage_rejection(one, short)
+    return first_shortage_rejection(several, short, len(short) - 1)
+
+
+def first_shortage_rejection(
+    reason: Reason, short: tuple[ShortageRow, ...], *more_values: Value
+) -> OperationRejected:
+    """Build a rejection whose message describes the first shortage, and whose detail lists all."""
+    first = short[0]
+    values = (first.requested, first.sku, first.location, first.available, *more_values)
+    return OperationRejected(reason, *values, detail=Shortages(short))
 
 
 def check_overflow(transaction: Transaction, cell: LevelCell, quantity: int) -> None:
+    """Reject the command if adding `quantity` would raise a level above its limit."""
     if cell.on_hand + quantity > transaction.limits.level_max:
         raise OperationRejected(Reason.LEVEL_OVERFLOW, cell.item.sku, cell.location.name)

@@ -28,14 +28,16 @@ _MEASURES = 1 << 41
 def converted_reorder_point(
     transaction: Transaction, item: ItemCell, change: PutItem | PutItemWithBarcodes
 ) -> int | None:
-    """Convert the reorder point to the new scale, rounding down. Return None if no conversion is
-    needed.
+    """Return the reorder point in the new scale, or None if there is nothing to convert.
 
-    Stock is always a whole number, so a reorder point of 20.5 behaves the same as 20.
+    The result is rounded down: stock is a whole number, so a reorder point of 20.5 behaves like 20.
     """
-    if item.threshold is None or transaction.protocol < Since.UNITS:
+    if transaction.protocol < Since.UNITS:
+        return None
+    if item.threshold is None:
         return None
     if change.unit not in (None, item.unit) or change.scale is None:
+        # Only a change of scale has a known factor.
         raise OperationRejected(Reason.UNIT_HAS_REORDER_POINT, item.sku, item.unit)
     point: int = item.threshold.reorder_point * 10**change.scale // 10**item.scale
     return min(point, transaction.limits.level_max)
@@ -59,6 +61,7 @@ def check_reversible(transaction: Transaction, record: Record, items: Iterable[I
             put_after_moving.add(effect.item.sku)
     ledger = transaction.tables.ledger
     for item in items:
+        # A change in the original command itself matters only if it followed the movement.
         since = record.seq if item.sku in put_after_moving else record.seq + 1
         if item.version >= since and ledger.had_other_unit(item.sku, item.unit, item.scale, since):
             detail = CurrentVersion(item.version)
@@ -67,19 +70,24 @@ def check_reversible(transaction: Transaction, record: Record, items: Iterable[I
 
 def has_kept_unit(tables: Tables, sku: str, seq: int) -> bool:
     """Return whether an item exists, and has had the same unit and scale from `seq` on."""
-    if (item := tables.find_item(sku)) is None:
+    item = tables.find_item(sku)
+    if item is None:
         return False
-    return item.version < seq or not tables.ledger.had_other_unit(sku, item.unit, item.scale, seq)
+    if item.version < seq:  # The item has not changed at all, which saves the look-up.
+        return True
+    return not tables.ledger.had_other_unit(sku, item.unit, item.scale, seq)
 
 
-def measure_of(transaction: Transaction, item: ItemCell) -> int:
-    """Encode the item's current scale and unit as a `CountLineRow.measure` value."""
-    if transaction.protocol < Since.UNITS:
-        return item.scale
+def measure_of(item: ItemCell) -> int:
+    """Encode the item's current scale and unit as a `CountLineRow.measure` value.
+
+    The result is never below `_SCALES`, unlike the bare scale that protocols 1 and 2 stored.
+    """
     return item.scale + _SCALES * (1 + crc32(item.unit.encode()))
 
 
 def with_step(measure: int, step: int) -> int:
+    """Pack a line's `timeline.Count.step` into its measure."""
     return measure + step * _MEASURES
 
 
@@ -88,13 +96,15 @@ def step_of(line: CountLineRow) -> int:
     return line.measure // _MEASURES
 
 
-def has_same_unit(transaction: Transaction, line: CountLineRow, item: ItemCell) -> bool:
-    return line.measure % _MEASURES == measure_of(transaction, item)
+def has_same_unit(line: CountLineRow, item: ItemCell) -> bool:
+    """Return whether a line was counted in the item's current unit and scale."""
+    return line.measure % _MEASURES == measure_of(item)
 
 
-def check_counted_unit(transaction: Transaction, line: CountLineRow, item: ItemCell) -> None:
+def check_counted_unit(line: CountLineRow, item: ItemCell) -> None:
     """Reject the stocktake if the line was counted in a different unit or scale."""
     if line.measure % _SCALES != item.scale:
         raise OperationRejected(Reason.SCALE_CHANGED, item.sku, detail=CurrentVersion(item.version))
-    if line.measure >= _SCALES and not has_same_unit(transaction, line, item):
+    has_unit = line.measure >= _SCALES  # Protocols 1 and 2 stored only the scale.
+    if has_unit and not has_same_unit(line, item):
         raise OperationRejected(Reason.UNIT_CHANGED, item.sku, detail=CurrentVersion(item.version))

@@ -42,6 +42,10 @@ DEFAULT_REASONS: dict[int, str] = {
 } | {Kind.ALREADY_COUNTED.value: "count"}
 RETURNED = "returned"
 """The reason that marks a reversal as a return."""
+CORRECTION = "correction"
+"""The reason that marks a reversal as the correction of a mistake."""
+COUNT = "count"
+"""The reason that marks a `set_on_hand` as a physical count."""
 LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
 SALE_KINDS = tuple(kind for kind, each in MOVEMENTS.items() if each.role is Role.SALE)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)
@@ -89,7 +93,7 @@ class PartlyReversed(ArrayStruct, frozen=True, tag=6):
     lines: tuple[tuple[str, str, int], ...]
     """All units of that command that have been reversed so far, as (sku, location, quantity).
 
-    The quantity is negated for the smaller of two lines at one level; see `apply.allowances`.
+    The quantity is negated for the minor of two lines at one level; see `apply.allowances`.
     """
 
 
@@ -120,11 +124,16 @@ class LastCount(NamedTuple):
         """Return this count as the successor of another."""
         if before is None:
             return self
-        earlier = before[3:] if before.applied_seq == self.applied_seq else before[:3]
+        # A count of the same command is not remembered, because both are reversed together.
+        is_same_command = before.applied_seq == self.applied_seq
+        earlier = before[3:] if is_same_command else before[:3]
         return LastCount(self.seq, max(self.time_us, before.time_us), self.applied_seq, *earlier)
 
     def earlier(self) -> LastCount | None:
-        return LastCount(*self[3:]) if self.earlier_seq else None
+        """Return the count before this one, if protocol 3 has remembered it."""
+        if not self.earlier_seq:
+            return None
+        return LastCount(self.earlier_seq, self.earlier_time_us, self.earlier_applied_seq)
 
 
 class Recount(ArrayStruct, frozen=True):
@@ -204,6 +213,21 @@ def superseded_count(sku: str, location: str, counted: int, on_hand: int) -> Cou
 
 def replayed_outcome(record: Record) -> Accepted:
     """Rebuild a command's outcome from its ledger record, and mark it as replayed."""
+    puts = [effect for effect in record.effects if effect.kind in _PUTS]
+    accepted = Accepted(
+        record.seq,
+        record.time_us,
+        levels=_resulting_levels(record),
+        items=tuple(effect.item for effect in puts if effect.item is not None),
+        locations=tuple(effect.location for effect in puts if effect.location is not None),
+        replayed=True,
+        already_counted=_already_counted(record),
+    )
+    return with_subjects(accepted, _reported_subjects(record))
+
+
+def _resulting_levels(record: Record) -> tuple[LevelRow, ...]:
+    """Return each level that a command changed, as its last line there shows it."""
     levels: dict[tuple[str, str], LevelRow] = {}
     for effect in record.effects:
         for line in effect.lines:
@@ -216,29 +240,29 @@ def replayed_outcome(record: Record) -> Accepted:
                 record.seq,
                 line.waiting,
             )
-    put = [effect for effect in record.effects if effect.kind in _PUTS]
-    accepted = Accepted(
-        record.seq,
-        record.time_us,
-        tuple(levels.values()),
-        tuple(effect.item for effect in put if effect.item is not None),
-        tuple(effect.location for effect in put if effect.location is not None),
-        replayed=True,
-        already_counted=tuple(
-            (line.sku, line.location, -line.delta)
-            for effect in record.effects
-            if effect.kind == Kind.ALREADY_COUNTED
-            for line in effect.lines
-        ),
-    )
+    return tuple(levels.values())
+
+
+def _already_counted(record: Record) -> tuple[tuple[str, str, int], ...]:
+    """Return the movements that a count contained. The ledger has their opposites."""
+    movements = []
+    for effect in record.effects:
+        if effect.kind == Kind.ALREADY_COUNTED:
+            movements += [(line.sku, line.location, -line.delta) for line in effect.lines]
+    return tuple(movements)
+
+
+def _reported_subjects(record: Record) -> list[Subject]:
+    """Return a command's subjects, with a stand-in stocktake for each superseded `set_on_hand`."""
     subjects: list[Subject] = []
     for effect in record.effects:
         if effect.recounts and effect.recounts[0].is_superseded:
-            line, counted = effect.lines[0], effect.recounts[0].quantity
+            line = effect.lines[0]
+            counted = effect.recounts[0].quantity
             subjects.append(superseded_count(line.sku, line.location, counted, line.on_hand))
         elif effect.subject is not None:
             subjects.append(effect.subject)
-    return with_subjects(accepted, subjects)
+    return subjects
 
 
 _PUTS = (Kind.PUT_ITEM.value, Kind.PUT_LOCATION.value)
@@ -255,6 +279,11 @@ def is_count(effect: Effect) -> bool:
     return effect.kind == Kind.APPLY_COUNT or isinstance(effect.subject, Counted)
 
 
+def changes_counts(effect: Effect) -> bool:
+    """Return whether an effect applies physical counts, or reverses them."""
+    return bool(effect.recounts) or is_count(effect)
+
+
 def shipped_by(record: Record) -> dict[tuple[str, str], int]:
     """Return the units that a command shipped from each level, and that can be returned.
 
@@ -262,37 +291,58 @@ def shipped_by(record: Record) -> dict[tuple[str, str], int]:
     """
     shipped: dict[tuple[str, str], int] = {}
     for effect in record.effects:
-        for line in effect.lines if effect.kind in SALE_KINDS else ():
-            shipped[line.sku, line.location] = (
-                shipped.get((line.sku, line.location), 0) - line.delta
-            )
+        if effect.kind in SALE_KINDS:
+            for line in effect.lines:
+                level = line.sku, line.location
+                shipped[level] = shipped.get(level, 0) - line.delta
     for effect in record.effects:
-        for line in effect.lines if effect.recounts or is_count(effect) else ():
-            shipped.pop((line.sku, line.location), None)
+        if changes_counts(effect):
+            for line in effect.lines:
+                shipped.pop((line.sku, line.location), None)
     return shipped
 
 
 def takes_back(operation: Reverse | ReverseLines, record: Record) -> bool:
-    """Return whether a reversal concerns only the goods that a command shipped."""
-    if not (shipped := shipped_by(record)) or is_sale(record):
-        return bool(shipped)
-    is_exchange = any(
-        each.kind == Kind.REVERSE or each.about.reason == RETURNED for each in record.effects
-    )
-    is_returned = operation.about.reason == RETURNED
-    if isinstance(operation, ReverseLines) and operation.is_elsewhere:
+    """Return whether a reversal concerns only the goods that a command shipped.
+
+    If the command also moved other goods, the reversal's arguments must show which are meant.
+    """
+    shipped = shipped_by(record)
+    if not shipped:
+        return False
+    if is_sale(record):
         return True
-    if not (isinstance(operation, ReverseLines) and operation.lines):
-        return is_exchange and is_returned
-    # If more arrived than left, lines mean what arrived, unless the caller says otherwise.
-    gains: Counter[str] = Counter()
-    for effect in () if is_exchange or is_returned else record.effects:
-        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
-            gains[line.sku] += line.delta
+    if isinstance(operation, ReverseLines) and operation.is_elsewhere:
+        return True  # Only shipped goods can go to another location, or not be restocked.
+    lines = operation.lines if isinstance(operation, ReverseLines) else ()
+    is_returned = operation.about.reason == RETURNED
+    if not lines:  # Everything is reversed, except when a customer returns an exchange.
+        return is_returned and _is_exchange(record)
     names = {*shipped, *[(sku, None) for sku, _ in shipped]}
-    return all(
-        (each.sku, each.location) in names and gains[each.sku] <= 0 for each in operation.lines
+    if any((line.sku, line.location) not in names for line in lines):
+        return False
+    if is_returned or _is_exchange(record):
+        return True
+    # If more of a SKU arrived than left, its lines mean what arrived.
+    gains = _gains_by_sku(record)
+    return all(gains[line.sku] <= 0 for line in lines)
+
+
+def _is_exchange(record: Record) -> bool:
+    """Return whether a command that shipped goods also took some back."""
+    return any(
+        effect.kind == Kind.REVERSE or effect.about.reason == RETURNED for effect in record.effects
     )
+
+
+def _gains_by_sku(record: Record) -> Counter[str]:
+    """Return the sum of what a command booked for each SKU, even if a count cancelled it."""
+    gains: Counter[str] = Counter()
+    for effect in record.effects:
+        if effect.kind != Kind.ALREADY_COUNTED:
+            for line in effect.lines:
+                gains[line.sku] += line.delta
+    return gains
 
 
 def fingerprint(record: Record) -> int:

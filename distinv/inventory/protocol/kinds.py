@@ -58,7 +58,7 @@ class Role(Enum):
     SALE = auto()
     """Customers can return the goods, and an import of orders must not sell them again."""
     BETWEEN_LOCATIONS = auto()
-    """See `_wanted` in `apply.reversals`, and `database.replay`."""
+    """See `check_transfer_lines` in `apply.reversal_steps`, and `database.replay`."""
     OVERWRITING = auto()
     """See `history.is_count`, `apply.timeline` and `files.booking.import_history`."""
     CANCELLING = auto()

@@ -8,10 +8,15 @@ of its stored row, or 0 if it has none.
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 import msgspec
 
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow, LocationRow, ThresholdRow
 from distinv.model import AttributeValue
+
+LevelKey: TypeAlias = tuple[str, str]
+"""The SKU and location of a level."""
 
 DIGEST_MODULUS = 1 << 128
 COUNT_MAX = (1 << 64) - 1
@@ -103,6 +108,10 @@ class LevelCell(_Cell):
     contribution: int = 0
     waiting: int = 0
     """Units in backorders. This is derived from the reservations, and not stored with the level."""
+
+    @property
+    def key(self) -> LevelKey:
+        return self.item.sku, self.location.name
 
     @property
     def free(self) -> int:

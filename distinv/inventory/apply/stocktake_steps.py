@@ -1,0 +1,179 @@
+"""The steps of recording and applying a stocktake that `stocktake` shares with `protocol_3_counts`.
+
+Released logs replay through these functions. To change a rule, give the old protocols a copy first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from msgspec.structs import replace
+
+from distinv.inventory.apply import stocktake_rows
+from distinv.inventory.apply.amounts import Amounts
+from distinv.inventory.apply.holds import release
+from distinv.inventory.apply.transaction import (
+    OperationRejected,
+    Transaction,
+    check_overflow,
+    first_shortage_rejection,
+    shortage_rejection,
+    shortages,
+)
+from distinv.inventory.apply.units import check_counted_unit
+from distinv.inventory.protocol.commands import (
+    AddToCount,
+    ApplyCount,
+    ApplyCountIfUnchanged,
+    RecordCount,
+)
+from distinv.inventory.protocol.outcomes import (
+    CountLineRow,
+    CountRow,
+    CountState,
+    CurrentVersion,
+    ReservationRow,
+    State,
+)
+from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.cells import LevelCell
+
+Variances: TypeAlias = list[tuple[LevelCell, int]]
+"""The change that a stocktake makes to each level."""
+
+# --- recording --------------------------------------------------------------------------------
+
+
+def record_lines(
+    transaction: Transaction,
+    operation: RecordCount | AddToCount,
+    new_line: Callable[[LevelCell, int], CountLineRow],
+) -> None:
+    """Put counted quantities into a stocktake. `new_line` compares a quantity with its level."""
+    row = stocktake_rows.find_open(transaction, operation.count)
+    counted: dict[str, int] = {}
+    for line in operation.lines:  # The same SKU may be on two shelves.
+        counted[line.sku] = counted.get(line.sku, 0) + line.quantity
+    old_lines = {line.sku: line for line in row.lines}
+    new_lines: dict[str, CountLineRow] = {}
+    for sku, quantity in sorted(counted.items()):
+        cell = transaction.tables.level(sku, row.location)
+        if isinstance(operation, AddToCount) and sku in old_lines:
+            new_lines[sku] = _with_units_added(transaction, old_lines[sku], cell, quantity)
+        else:
+            new_lines[sku] = new_line(cell, quantity)
+    lines = old_lines | new_lines
+    if len(lines) > transaction.limits.lines_per_command:
+        raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
+    transaction.weight += len(lines)
+    stocktake_rows.change(transaction, row, lines=tuple([lines[sku] for sku in sorted(lines)]))
+    stocktake_rows.record_changed_lines(
+        transaction, operation.kind, operation.about, row, new_lines.values()
+    )
+
+
+def _with_units_added(
+    transaction: Transaction, line: CountLineRow, cell: LevelCell, quantity: int
+) -> CountLineRow:
+    """Add the units on another shelf to a line.
+
+    The line keeps the expected quantity of the first shelf. If a unit was sold from the second
+    shelf in between, the stock therefore ends too low rather than too high.
+    """
+    check_counted_unit(line, cell.item)
+    if line.superseded:
+        raise OperationRejected(Reason.LINE_SUPERSEDED, line.sku)
+    if line.counted + quantity > transaction.limits.level_max:
+        raise OperationRejected(Reason.LEVEL_OVERFLOW, line.sku, cell.location.name)
+    return replace(line, counted=line.counted + quantity)
+
+
+# --- applying ---------------------------------------------------------------------------------
+
+
+def find_reviewed(
+    transaction: Transaction, operation: ApplyCount | ApplyCountIfUnchanged
+) -> CountRow:
+    """Return the stocktake to apply. Reject the command if it has changed since its review."""
+    row = stocktake_rows.find_open(transaction, operation.count)
+    if isinstance(operation, ApplyCountIfUnchanged) and operation.if_version != row.version:
+        values = row.id, row.version, operation.if_version
+        raise OperationRejected(Reason.COUNT_VERSION, *values, detail=CurrentVersion(row.version))
+    return row
+
+
+def valid_lines(transaction: Transaction, row: CountRow) -> dict[LevelCell, CountLineRow]:
+    """Return the lines that are not superseded. Reject the command if a unit has changed."""
+    level = transaction.tables.level
+    lines = {level(line.sku, row.location): line for line in row.lines if not line.superseded}
+    for cell, line in lines.items():
+        check_counted_unit(line, cell.item)
+    return lines
+
+
+def variances_of(lines: dict[LevelCell, CountLineRow]) -> Variances:
+    return [(cell, line.counted - line.expected) for cell, line in lines.items()]
+
+
+def check_not_outdated(variances: Variances) -> None:
+    """Reject a stocktake that would make a level negative, because more has left than it found.
+
+    A level with committed units is left to `free_missing_units`, whose rejection names them.
+    """
+    losses = [(cell, -variance) for cell, variance in variances if not cell.committed]
+    short = shortages(losses, lambda cell: cell.on_hand)
+    if short:
+        raise first_shortage_rejection(Reason.COUNT_OUTDATED, short)
+
+
+def free_missing_units(
+    transaction: Transaction, operation: ApplyCount | ApplyCountIfUnchanged, variances: Variances
+) -> None:
+    """Make sure that no reservation holds units that the stocktake removes, or reject the command.
+
+    Held reservations are released if the operation allows that. Committed ones never are.
+    """
+    losses = [(cell, -variance) for cell, variance in variances]
+    below_committed = shortages(losses, lambda cell: cell.on_hand - cell.committed)
+    if below_committed:
+        raise shortage_rejection(
+            below_committed, Reason.BELOW_COMMITTED, Reason.SEVERAL_BELOW_COMMITTED
+        )
+    short = shortages(losses, lambda cell: cell.free)
+    if short and not operation.release_held:
+        raise shortage_rejection(short)
+    for cell, variance in variances:
+        check_overflow(transaction, cell, variance)
+    lacking = {(row.sku, row.location): row.requested - row.available for row in short}
+    holds = _newest_holds(transaction, lacking)
+    released_lines = sum([len(hold.lines) for hold in holds])
+    if transaction.weight + released_lines > 4 * transaction.limits.lines_per_command:
+        raise OperationRejected(Reason.RELEASES_TOO_MUCH, released_lines)
+    for hold in holds:
+        release(transaction, hold, operation.about)
+
+
+def _newest_holds(transaction: Transaction, lacking: Amounts) -> list[ReservationRow]:
+    """Choose held reservations to release, newest first, until they cover the `lacking` units."""
+    if not lacking:
+        return []
+    uncovered = dict(lacking)
+    chosen = []
+    for _, row in sorted(transaction.tables.reservations.rows.live.items(), reverse=True):
+        if row.state != State.HELD:
+            continue
+        helps = any(uncovered.get((sku, location), 0) > 0 for sku, location, _ in row.lines)
+        if not helps:
+            continue
+        chosen.append(row)
+        for sku, location, quantity in row.lines:
+            if (sku, location) in uncovered:
+                uncovered[sku, location] -= quantity
+    return chosen
+
+
+def close_as_applied(transaction: Transaction, row: CountRow) -> CountRow:
+    """Close a stocktake. Return the effect's subject, which reports the superseded lines."""
+    closed = stocktake_rows.close(transaction, row, CountState.APPLIED)
+    return replace(closed, lines=tuple([line for line in row.lines if line.superseded]))
