@@ -48,11 +48,18 @@ def check_right(
         if claims.rights & _RIGHT_BIT[type(operation)]:
             continue
         if isinstance(operation, Reverse | ReverseLines) and claims.may("sell"):
-            record, is_new = record_of(operation.seq), protocol >= Since.ONE_COUNT_RULE
-            if record and (takes_back(operation, record) if is_new else is_sale(record)):
+            record = record_of(operation.seq)
+            if record is not None and _reverses_sale(operation, record, protocol):
                 continue
         return claims.lacks(operation.right)
     return ""
+
+
+def _reverses_sale(operation: Reverse | ReverseLines, record: Record, protocol: int) -> bool:
+    """Return whether the state machine will apply a reversal only to goods that were shipped."""
+    if protocol < Since.ONE_COUNT_RULE:
+        return is_sale(record)
+    return takes_back(operation, record)
 
 
 def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) -> str:
@@ -74,13 +81,16 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
 
 
 def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) -> str:
-    unknown = (
-        "but the command refers to an id or seq that does not exist yet or has been archived, so "
-        "its location is unknown"
-    )
-    wrong = unknown if location is None else f"not at {location}"
-    hint = "; specify the location" if location == MAIN and can_be_named else ""
-    return f"{claims.name} may change stock only at {', '.join(claims.locations)}, {wrong}{hint}"
+    """Return the message for a forbidden location, or for an unknown one if `location` is None."""
+    allowed = f"{claims.name} may change stock only at {', '.join(claims.locations)}"
+    if location is None:
+        return (
+            f"{allowed}, but the command refers to an id or seq that does not exist yet or has "
+            "been archived, so its location is unknown"
+        )
+    if location == MAIN and can_be_named:  # The caller has probably relied on the default.
+        return f"{allowed}, not at {location}; specify the location"
+    return f"{allowed}, not at {location}"
 
 
 def check_read(query: Query, claims: Claims, session_name: Callable[[int], str | None]) -> str:
@@ -110,20 +120,32 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
         case OfReservation(locations=tuple() as locations):
             return locations
         case OfReservation():
-            row = tables.reservations.rows.get(target.id)
-            return (None,) if row is None else [line[1] for line in row.lines or row.fulfilled]
+            return _locations_of_reservation(target.id, tables)
         case OfStocktake():
             count = tables.counts.get(target.id)
             return (None if count is None else count.location,)
         case OfCommand(location=str() as location):
             return (location,)
         case OfCommand():
-            record = tables.ledger.record(target.seq)
-            if record is None:
-                # A rejected command has no record, and moved no stock.
-                return (None,) if target.seq > seq else ()
-            return [line.location for effect in record.effects for line in effect.lines]
+            return _locations_of_command(target.seq, tables, seq)
         case ItemEntry() | LocationEntry():
             return ()  # Catalog entries do not belong to a location.
         case _:
             assert_never(target)
+
+
+def _locations_of_reservation(number: int, tables: Tables) -> Sequence[str | None]:
+    row = tables.reservations.rows.get(number)
+    if row is None:
+        return (None,)
+    lines = row.lines or row.fulfilled  # A reservation that ended in parts has no open lines.
+    return [location for _, location, _ in lines]
+
+
+def _locations_of_command(seq: int, tables: Tables, last_seq: int) -> Sequence[str | None]:
+    record = tables.ledger.record(seq)
+    if record is not None:
+        return [line.location for effect in record.effects for line in effect.lines]
+    if seq > last_seq:
+        return (None,)
+    return ()  # A rejected command has no record, and moved no stock.

@@ -9,7 +9,7 @@ import pytest
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.schema import MEMORY, open_database
 from distinv.inventory.database.scrub import check_table
-from distinv.inventory.database.table import Layout, Summary, Table
+from distinv.inventory.database.table import Summary, Table, TableDefinition
 
 KEYS = [(name, number) for name in ("", "a", "ä", b"", b"a") for number in range(4)]
 """All keys in SQLite's order."""
@@ -36,7 +36,7 @@ def database():
 
 def new_table(database, *, complete):
     database.execute("DELETE FROM t")
-    layout = Layout("t", ("name", "number"), ("value",), "t")
+    layout = TableDefinition("t", ("name", "number"), ("value",), "t")
     return Table(database, layout, Summary(complete=complete))
 
 

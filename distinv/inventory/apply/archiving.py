@@ -31,16 +31,11 @@ _COUNT_LINES_PER_LINE = 16
 
 @applies(Archive)
 def _archive(transaction: Transaction, operation: Archive) -> None:
+    """Move the horizon to the end of an archive file, and schedule the removal of its history."""
     tables = transaction.tables
     before = tables.ledger.horizon
     if operation.seq > before.seq:  # Otherwise this history has already been archived.
-        record = tables.ledger.record(operation.seq)
-        if (
-            record is None
-            or fingerprint(record) != operation.fingerprint
-            or operation.after_seq > before.seq
-        ):
-            raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
+        record = _last_saved_record(tables, operation)
         _check_keys_expired(transaction, record)
         horizon = replace(
             before,
@@ -55,21 +50,37 @@ def _archive(transaction: Transaction, operation: Archive) -> None:
     transaction.record(operation.kind, operation.about)
 
 
+def _last_saved_record(tables: Tables, operation: Archive) -> Record:
+    """Return the command at which the file ends. Reject a file that would not save all history."""
+    record = tables.ledger.record(operation.seq)
+    is_same_history = record is not None and fingerprint(record) == operation.fingerprint
+    leaves_gap = operation.after_seq > tables.ledger.horizon.seq
+    if record is None or not is_same_history or leaves_gap:
+        raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
+    return record
+
+
 def _check_keys_expired(transaction: Transaction, record: Record) -> None:
     """Reject the command unless every key that was used up to `record` has expired."""
+    used_us = record.time_us
     # A key from before the log's first timestamp is newer than its ledger row.
     table = transaction.tables.database.keys
-    keys = table.select("WHERE seq <= ? ORDER BY seq DESC LIMIT 1", record.seq)
+    for _, _, key_us, *_ in table.select("WHERE seq <= ? ORDER BY seq DESC LIMIT 1", record.seq):
+        used_us = max(used_us, key_us)
     latest_us = transaction.time_us - transaction.limits.keys_kept_us
-    if record.time_us > latest_us or (keys and keys[0][2] > latest_us):
+    if used_us > latest_us:
         latest = datetime_of(max(0, latest_us)).isoformat(timespec="seconds")
         raise OperationRejected(Reason.TOO_RECENT, latest)
 
 
 def use_horizon(tables: Tables, horizon: Horizon) -> None:
     """Make the tables treat everything up to `horizon` as archived."""
-    reservations, counts = tables.reservations.rows, tables.counts
-    tables.ledger.horizon = reservations.horizon = counts.horizon = horizon
+    reservations = tables.reservations.rows
+    counts = tables.counts
+    tables.ledger.horizon = horizon
+    reservations.horizon = horizon
+    counts.horizon = horizon
+    # The ids of removed and lost rows must not be issued again.
     salvage = tables.database.state.salvage
     reservations.last = max(reservations.last, horizon.last_reservation, salvage.last_reservation)
     counts.last = max(counts.last, horizon.last_count, salvage.last_count)
@@ -106,19 +117,24 @@ def _replay_step(
 ) -> tuple[list[Record], HistoryPosition]:
     """Replay the records of one step and delete what they finished. Return them and their end."""
     records: list[Record] = []
-    end, room = horizon.removed, horizon.step_lines
+    end = horizon.removed
+    lines_left = horizon.step_lines
     for seq, number, time_us, actor, body in tables.ledger.rows_after(end):
         if (seq, number) > (horizon.seq, 0):
             break
-        if room <= 0:
+        if lines_left <= 0:
             return records, end
         record = Record(seq, time_us, actor, decode_effects(seq, body))
-        room -= sum([_lines_of(effect, replay) for effect in record.effects])
-        # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
-        is_in_balances = seq < tables.database.state.salvage.seq
-        for found in (Replay(last_ids=replay.last_ids) if is_in_balances else replay).add(record):
-            if not isinstance(found, str):
-                _delete(tables, found)
+        lines_left -= sum([_lines_of(effect, replay) for effect in record.effects])
+        if seq < tables.database.state.salvage.seq:
+            # The balances already contain the record, so it is only replayed to find its rows.
+            findings = Replay(last_ids=replay.last_ids).add(record)
+        else:
+            findings = replay.add(record)
+        for finding in findings:
+            # A string is an inconsistency, which remains in the balances for `verify` to find.
+            if not isinstance(finding, str):
+                _delete(tables, finding)
         records.append(record)
         end = seq, number
     return records, (horizon.seq, 0)
@@ -137,10 +153,13 @@ def _lines_of(effect: Effect, replay: StoredReplay) -> int:
 
 
 def _delete(tables: Tables, row: Row) -> None:
+    """Delete a row that only the removed history refers to."""
     database = tables.database
     if isinstance(row, Reversal):
         database.reversals.delete((row.seq,))
     elif isinstance(row, PartialReversal):
-        database.partial_reversals.delete(row[:2])
+        database.partial_reversals.delete((row.seq, row.by_seq))
+    elif isinstance(row, CountRow):
+        database.counts.delete((row.id,))
     else:
-        (database.counts if isinstance(row, CountRow) else database.reservations).delete((row.id,))
+        database.reservations.delete((row.id,))

@@ -8,7 +8,8 @@ written in the same transaction, so any changes lost in a crash are applied agai
 
 Damage can interrupt a command or a write at any point, and SQLite then refuses to commit. The
 machine therefore recovers as it would from a crash: it reloads the committed state, and applies the
-entries since the last flush again (`_recover`).
+entries since the last flush again (`_recover`). Each step that can meet damage has a *stamp*, a
+number that identifies it within the log, so that the next attempt can reject that step alone.
 
 Invariant: skipping a command's validation never changes its outcome. Validation depends only on the
 command and the shared limits, and a leader validates with the default limits before it appends. So
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import NoReturn, Self
+from typing import NamedTuple, NoReturn, Self
 
 import msgspec
 
@@ -95,12 +96,25 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
     """
 
 
+class _Voters(NamedTuple):
+    """The voter set, and the index and ballot of the log entry that set it."""
+
+    entry_index: int
+    ballot: Ballot
+    voter_set: VoterSet | None
+
+
+_UNDECODABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 _encode = msgspec.msgpack.Encoder().encode
 _DROPPED_KEYS_MAX = 1_000
 """Maximum number of dropped cluster keys to remember."""
 _REMOVAL = -1
-"""The stamp of an entry's removal of archived history, which can be rejected like a command."""
+"""The stamp of an entry's removal of archived history, which can be rejected like a command.
+
+Commands have positive stamps, and expiries have those below this one.
+"""
 _POSTPONE_US = 3_600 * SECOND
+"""Delay before an expiry or a removal that has met damage is tried again."""
 _COMPRESSED_ROWS = 16
 """This many ledger rows in written blocks prolong a commit about as much as one unwritten row."""
 
@@ -127,7 +141,9 @@ class EntryApplier:
         self._new_keys: dict[int, dict[str, bytes]] = {}
         """The keys that were proved new, by unflushed entry. Damage may prevent a second proof."""
         self._executing: int | None = None
-        """Stamp of the session command that is being applied."""
+        """Stamp of the command, expiry or removal that is being applied."""
+        self._rejected: tuple[int, ...] = ()
+        """Stamps of the steps of the current entry that have met damage in an earlier attempt."""
         self.damage_rejections = 0
         """Number of commands that were rejected because they need damaged rows."""
         self.awaits_verification = False
@@ -148,6 +164,7 @@ class EntryApplier:
             raise
 
     def _load(self) -> None:
+        """Build the whole in-memory state from the rows of the store, discarding all caches."""
         database = self._database
         state = follow_protocol(database)
         self._indexed_after = state.indexed_after
@@ -160,7 +177,7 @@ class EntryApplier:
         """The current limits. `ClusterSettings` entries in the log override the shared limits."""
         self._validates_like_leader = state.protocol >= Since.LEADER_VALIDATES and not state.limits
         self.position = state.position
-        self._voters = (state.voters_index, state.voters_ballot, state.voters)
+        self._voters = _Voters(state.voters_index, state.voters_ballot, state.voters)
         self._tables = Tables(database, limits, state)
         use_horizon(self._tables, state.horizon)
         self.revoked = dict(state.revoked)
@@ -184,12 +201,17 @@ class EntryApplier:
             table.repeated = state.repeated_commits or RepeatedCommits(table.rows.last)
 
     def _use_skips(self, skips: tuple[numbering.Skip, ...]) -> None:
-        self.skips = self._reader.skips = skips
-        if skips:
-            reservations, counts = self._tables.reservations.rows, self._tables.counts
-            self._execution.skipped_to = skips[-1].seq
-            reservations.last = max(reservations.last, skips[-1].reservation)
-            counts.last = max(counts.last, skips[-1].count)
+        """Continue the seqs and ids after the ranges that restores from a backup have skipped."""
+        self.skips = skips
+        self._reader.skips = skips
+        if not skips:
+            return
+        newest = skips[-1]
+        self._execution.skipped_to = newest.seq
+        reservations = self._tables.reservations.rows
+        reservations.last = max(reservations.last, newest.reservation)
+        counts = self._tables.counts
+        counts.last = max(counts.last, newest.count)
 
     @classmethod
     def from_snapshot(cls, data: bytes, head: SnapshotHead, limits: Limits | None = None) -> Self:
@@ -255,7 +277,9 @@ class EntryApplier:
                 stamp = self._executing
                 if reject_damaged and stamp is not None and stamp not in rejected:
                     rejected += (stamp,)
-                elif self.damage:  # Otherwise it may be enough that `_recover` stops optional work.
+                elif self.damage:
+                    # The first damage gets one more attempt, because `_recover` stops optional
+                    # work, which may have been all that needed the damaged rows.
                     self._connection.fail(error)
                     raise
                 self._recover(error)
@@ -267,8 +291,11 @@ class EntryApplier:
         self, entry: Entry, rejected: tuple[int, ...], build_results: bool, validated: bool = False
     ) -> list[Applied]:
         """Apply an entry, and reject the commands with the given stamps as damaged."""
-        self._changed, self._executing, self._rejected = True, None, rejected
-        self._execution.is_routine = has_commands = entry.kind == EntryKind.COMMANDS
+        self._changed = True
+        self._executing = None
+        self._rejected = rejected
+        has_commands = entry.kind == EntryKind.COMMANDS
+        self._execution.is_routine = has_commands
         self._pass_time(entry)
         applied: list[Applied] = []
         if has_commands:
@@ -281,17 +308,26 @@ class EntryApplier:
         # During a checkpoint, writing ahead of the flush would keep a transaction open, and stop
         # SQLite from resetting the write-ahead log.
         if len(ledger.new) >= ledger.ahead_rows and not self._connection.is_checkpointing:
-            self._written_ahead += len(ledger.new) / (_COMPRESSED_ROWS if ledger.index else 1)
-            self._written_ahead += self._tables.write_ahead()
+            self._write_ahead()
         self.position = entry.position
         return applied
 
+    def _write_ahead(self) -> None:
+        """Write buffered rows before the next flush, and note what they add to its commit."""
+        ledger = self._tables.ledger
+        if ledger.index:  # A store with indexes keeps its ledger in compressed blocks.
+            self._written_ahead += len(ledger.new) / _COMPRESSED_ROWS
+        else:
+            self._written_ahead += len(ledger.new)
+        self._written_ahead += self._tables.write_ahead()
+
     def _pass_time(self, entry: Entry) -> None:
-        """Advance the clock to the entry's timestamp, and expire old sessions, keys and
-        reservations.
-        """
-        sessions, keys, reservations = self._sessions, self._keys, self._tables.reservations
-        execution, time_us = self._execution, entry.time_us
+        """Advance the clock to the entry's time, and do the expiries and removals that are due."""
+        sessions = self._sessions
+        keys = self._keys
+        reservations = self._tables.reservations
+        execution = self._execution
+        time_us = entry.time_us
         if time_us and not execution.time_us and entry.ballot != NO_BALLOT:
             # A cluster's log starts without a time. In a standalone store, 0 is an ordinary time.
             sessions.start_clock(time_us)
@@ -303,34 +339,42 @@ class EntryApplier:
         if keys.due_us <= time_us:
             keys.expire(time_us)
             execution.is_routine = False
-        if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
+        deadlines = reservations.deadlines  # A heap of (deadline, id).
+        if deadlines and deadlines[0][0] <= time_us:
             execution.expire(self._begin_expiry)
             self._executing = None
         if self._tables.ledger.horizon.due_us <= time_us:
-            self._executing, execution.is_routine = _REMOVAL, False
-            if _REMOVAL in self._rejected:
-                later_us = time_us + _POSTPONE_US
-                use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
-            else:
-                remove_archived(self._tables, time_us)
-            self._executing = None
+            self._remove_archived(time_us)
+
+    def _remove_archived(self, time_us: int) -> None:
+        """Remove the next part of the archived history, or postpone that if it has met damage."""
+        self._execution.is_routine = False
+        self._executing = _REMOVAL
+        if _REMOVAL in self._rejected:
+            later_us = time_us + _POSTPONE_US
+            use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
+        else:
+            remove_archived(self._tables, time_us)
+        self._executing = None
 
     def _begin_expiry(self, reservation: int) -> int:
         """Give an expiry a stamp. Return its delay if it has met damage, and otherwise 0."""
-        self._executing = stamp = _REMOVAL - reservation
+        stamp = _REMOVAL - reservation
+        self._executing = stamp
         return _POSTPONE_US if stamp in self._rejected else 0
 
     def _apply_commands(self, entry: Entry, build_results: bool, validated: bool) -> list[Applied]:
+        """Apply the batch in an entry, and return a result for each command of a client."""
         try:
             commands = decode_batch(entry.payload)
         except msgspec.ValidationError:
             # The batch is well-formed but unknown to this release. Other servers will apply it, so
             # it must not be skipped.
             raise _upgrade_needed(entry.index) from None
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except _UNDECODABLE:
             return []  # Every server skips a malformed batch in the same way.
         decoded, keys = _decode_all(commands)
-        if keys:
+        if keys:  # Looking up a whole batch of idempotency keys is cheaper than one at a time.
             self._keys.screen(keys, entry.index, self._new_keys)
         applied: list[Applied] = []
         stamp = session_id(entry.index, 0)
@@ -349,6 +393,7 @@ class EntryApplier:
         return applied
 
     def _administer(self, command: LogCommand, index: int) -> None:
+        """Apply a command that changes the cluster's settings or credentials, and not the stock."""
         self._execution.is_routine = False
         if isinstance(command, ClusterSettings):
             self._apply_settings(command, index)
@@ -361,7 +406,7 @@ class EntryApplier:
             self.plugins = self.plugins.after(command)
         else:
             assert isinstance(command, LimitChange)
-            chosen = {each.number: each for each in (*self.chosen_limits, *command.limits)}
+            chosen = {limit.number: limit for limit in (*self.chosen_limits, *command.limits)}
             self.chosen_limits = tuple(chosen.values())
             self._apply_settings(self.cluster_settings, index)
 
@@ -379,17 +424,21 @@ class EntryApplier:
             settings = ClusterSettings(settings.protocol, changed(settings.limits, chosen))
         if settings.protocol < self.cluster_settings.protocol or settings == self.cluster_settings:
             return
-        earlier, self.cluster_settings = self.cluster_settings.protocol, settings
+        old_protocol = self.cluster_settings.protocol
+        self.cluster_settings = settings
         self._execution.protocol = settings.protocol
-        other_limits = with_shared_limits(self.limits, settings.limits) != self.limits
-        if other_limits or (earlier < settings.protocol and settings.protocol >= Since.INDEXES):
-            if other_limits and earlier >= Since.INDEXES:
-                self._keys.pin_expired(self.time_us)
+        has_new_limits = with_shared_limits(self.limits, settings.limits) != self.limits
+        if has_new_limits and old_protocol >= Since.INDEXES:
+            self._keys.pin_expired(self.time_us)  # A longer `keys_kept_us` must not revive keys.
+        may_have_new_schema = (
+            settings.protocol > old_protocol and settings.protocol >= Since.INDEXES
+        )
+        if has_new_limits or may_have_new_schema:
             self._write()
             self._load()  # Rebuild every component with the new limits and tables.
             if self._is_converting:
                 self._write()  # A small store thus has checksums before it grows.
-        if earlier < Since.SIGNALS_AT_ONCE <= settings.protocol:
+        if old_protocol < Since.SIGNALS_AT_ONCE <= settings.protocol:
             self._execution.emit_pending_signals()
         self._sessions.shrink()
 
@@ -409,8 +458,8 @@ class EntryApplier:
     def _apply_voters(self, entry: Entry) -> None:
         """Apply a log entry that sets the voters. An unreadable entry is ignored."""
         try:
-            self._voters = entry.index, entry.ballot, decode_voters(entry.payload)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+            self._voters = _Voters(entry.index, entry.ballot, decode_voters(entry.payload))
+        except _UNDECODABLE:
             pass
 
     @property
@@ -434,24 +483,23 @@ class EntryApplier:
         )
         with self._connection.guard():
             self._changed = True
-            self._voters = index, ballot, voters
+            self._voters = _Voters(index, ballot, voters)
 
     def begin_cluster(self, voters: VoterSet) -> None:
         """Make this state the initial state of a new cluster."""
         with self._connection.guard():
             self._changed = True
-            self._voters = self.position.index, self.position.ballot, voters
+            self._voters = _Voters(self.position.index, self.position.ballot, voters)
 
     def skip_numbers(self, now_us: int) -> None:
         """After a restore, skip the seqs and ids that the original cluster may have issued.
 
         `now_us` is the current time, which is used to estimate how many it issued.
         """
-        limits = (
-            self.cluster_settings.limits
-            if self.cluster_settings.protocol >= Since.CLUSTER_SETTINGS
-            else encode_limits(self.limits, NEWEST_PROTOCOL)
-        )
+        if self.cluster_settings.protocol >= Since.CLUSTER_SETTINGS:
+            limits = self.cluster_settings.limits
+        else:  # The log of protocol 1 has no limits, so the configured ones are recorded now.
+            limits = encode_limits(self.limits, NEWEST_PROTOCOL)
         with self._connection.guard():
             self._changed = True
             self._apply_settings(ClusterSettings(NEWEST_PROTOCOL, limits), self.position.index)
@@ -461,16 +509,19 @@ class EntryApplier:
     def _open_or_close(
         self, command: OpenCommand | CloseSession, entry: Entry, stamp: int
     ) -> Applied:
-        if isinstance(command, OpenCommand):
-            name = command.name[: self.limits.name_chars].replace("\0", "")
-            session = stamp
-            if self.cluster_settings.protocol >= Since.UNIQUE_SESSIONS:
-                offset = stamp - session_id(entry.index, 0)
-                session = unique_session_id(entry.index, entry.hash, offset)
-            session = self._sessions.open(command.nonce, name, stamp, self.time_us, session)
-            return Applied(session, 0, command.nonce, b"", "opened")
-        self._sessions.close(command.session)
-        return Applied(command.session, 0, 0, b"", "closed")
+        """Open or close a session."""
+        if isinstance(command, CloseSession):
+            self._sessions.close(command.session)
+            return Applied(command.session, 0, 0, b"", "closed")
+        name = command.name[: self.limits.name_chars].replace("\0", "")
+        if self.cluster_settings.protocol >= Since.UNIQUE_SESSIONS:
+            # A cluster that was restored from a backup repeats log indexes, but not their hashes.
+            offset = stamp - session_id(entry.index, 0)
+            new_id = unique_session_id(entry.index, entry.hash, offset)
+        else:
+            new_id = stamp
+        session = self._sessions.open(command.nonce, name, stamp, self.time_us, new_id)
+        return Applied(session, 0, command.nonce, b"", "opened")
 
     def _apply_session_command(
         self,
@@ -480,11 +531,18 @@ class EntryApplier:
         build_results: bool,
         validated: bool,
     ) -> Applied:
-        number, sessions = command.number, self._sessions
+        """Execute a client's command if it is next in its session, and keep the outcome there.
+
+        `body` is the decoded command, or None if that is malformed or empty. A client sends an
+        empty command to cancel its number.
+        """
+        number = command.number
+        sessions = self._sessions
         time_us = self._execution.time_us
         session = sessions.admit(command.session, number, command.lowest, stamp, time_us)
         if type(session) is Skip:
-            return self._skip(command, session, build_results and stamp not in self._rejected)
+            has_met_damage = stamp in self._rejected
+            return self._skip(command, session, build_results and not has_met_damage)
         outcome: Recorded
         if stamp in self._rejected:
             outcome = self._execution.reject(Reason.STORE_DAMAGED, ())
@@ -498,26 +556,33 @@ class EntryApplier:
         if type(outcome) is Accepted:
             # Store only a summary, because `result` can rebuild the rest from the ledger.
             kept = _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
-            result = (
-                encode_within(self._execution.build_outcome(outcome), most)
-                if build_results
-                else b""
-            )
-        else:
-            kept = result = encode_within(outcome, most)
+            result = b""
+            if build_results:
+                result = encode_within(self._execution.build_outcome(outcome), most)
+        else:  # The ledger has no trace of a rejection, so the session keeps it if there is room.
+            result = encode_within(outcome, most)
+            kept = result
             if not sessions.has_room(session, len(result)):
                 kept = encode_within(outcome, 0)
         sessions.record(session, kept)
         return Applied(session.id, number, 0, result, "result")
 
     def _skip(self, command: SessionCommand, reason: Skip, build_results: bool) -> Applied:
-        session, number = command.session, command.number
+        """Answer a command without executing it. A duplicate gets its first result, if possible."""
+        session = command.session
+        number = command.number
         if reason is not Skip.DUPLICATE:
             return Applied(session, number, 0, b"", reason.value)
-        result = (build_results and self._reader.outcome(session, number)) or b""
-        return Applied(session, number, 0, result, "result" if result else "dropped")
+        result = self._reader.outcome(session, number) if build_results else None
+        if not result:
+            return Applied(session, number, 0, b"", "dropped")
+        return Applied(session, number, 0, result, "result")
 
     def _validate_and_execute(self, data: bytes, command: Command | None, actor: str) -> Recorded:
+        """Execute a valid command, and reject an invalid one.
+
+        Raises UpgradeNeeded for a command of a later release, because other servers may execute it.
+        """
         try:
             if command is None or len(data) > self.limits.batch_bytes:
                 command = decode_command_untrusted(data, self.limits)  # This raises the reason.
@@ -580,6 +645,10 @@ class EntryApplier:
             self.flush()  # Recovery is cheap if there is nothing to apply again.
 
     def _fail_read(self, error: BaseException, *, may_write: bool = True) -> NoReturn:
+        """Raise StoreDamaged for a read that has met damage, and any other error unchanged.
+
+        A read that `may_write` can have left the open transaction incomplete, so it must recover.
+        """
         if may_write or type(error) is not StoreDamaged:
             self._recover(error)
         else:  # The cache may hold the only intact copy of a row that an unflushed entry needs.
@@ -612,7 +681,8 @@ class EntryApplier:
                 # A standalone store has no idle time in which to convert its remaining rows.
                 self._changed = self._is_durable and self._is_converting
                 self._written_ahead = 0
-                self._unflushed, self._new_keys = [], {}
+                self._unflushed = []
+                self._new_keys = {}
 
     @property
     def flush_due(self) -> bool:
@@ -643,6 +713,7 @@ class EntryApplier:
         self._connection.close()
 
     def _write_or_recover(self) -> None:
+        """Write, and try once more after damage, which stops the optional part of the work."""
         try:
             self._write()
         except Exception as error:
@@ -650,7 +721,9 @@ class EntryApplier:
             self._write()
 
     def _write(self) -> None:
-        tables, keys = self._tables, self._keys
+        """Write all changes and the state row in the open transaction, without committing it."""
+        tables = self._tables
+        keys = self._keys
         tables.begin()
         tables.write()
         tables.barcodes.extend()
@@ -660,21 +733,23 @@ class EntryApplier:
             convert_rows(self._database)
         state = StoreState(
             *self.position,
-            self.time_us,
-            self.seq,
-            keys.count,
-            tables.digest_sum,
-            *self._voters,
-            self._keys_recorded_from,
-            self.cluster_settings.protocol,
-            self.cluster_settings.limits,
-            keys.forgotten_to,
-            tuple(self.revoked.items()),
-            self.skips,
-            self.dropped_keys,
-            self._indexed_after,
-            keys.expired_us,
-            self.horizon,
+            time_us=self.time_us,
+            seq=self.seq,
+            keys=keys.count,
+            digest_sum=tables.digest_sum,
+            voters_index=self._voters.entry_index,
+            voters_ballot=self._voters.ballot,
+            voters=self._voters.voter_set,
+            keys_recorded_from=self._keys_recorded_from,
+            protocol=self.cluster_settings.protocol,
+            limits=self.cluster_settings.limits,
+            keys_forgotten_to=keys.forgotten_to,
+            revoked=tuple(self.revoked.items()),
+            skips=self.skips,
+            dropped_keys=self.dropped_keys,
+            indexed_after=self._indexed_after,
+            keys_expired_us=keys.expired_us,
+            horizon=self.horizon,
             plugins=self.plugins,
             chosen_limits=self.chosen_limits,
             open_rows=tables.open_rows,
@@ -693,13 +768,16 @@ def _decode_all(
     commands: tuple[LogCommand, ...],
 ) -> tuple[list[tuple[LogCommand, Command | None]], list[str]]:
     """Return each log command with its decoded client command, if any, and all their keys."""
-    decoded, keys = [], []
-    for each in commands:
-        try:
-            body = decode_command(each.command) if type(each) is SessionCommand else None
-        except (msgspec.MsgspecError, ValueError, RecursionError):
-            body = None
-        decoded.append((each, body))
+    decoded = []
+    keys = []
+    for command in commands:
+        body = None
+        if type(command) is SessionCommand:
+            try:
+                body = decode_command(command.command)
+            except _UNDECODABLE:
+                pass  # The command is rejected when its turn comes.
+        decoded.append((command, body))
         if body is not None and body.key:
             keys.append(body.key)
     return decoded, keys

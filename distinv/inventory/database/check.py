@@ -137,6 +137,26 @@ def _state_problems(database: Database, state: StoreState, limits: Limits) -> It
 def _type_problems(database: Database, state: StoreState) -> Iterator[str]:
     """Check column types, which SQLite does not enforce, and that no counter can overflow."""
     report("checking the tables")
+    yield from _counter_problems(state)
+    invalid_rows = _INVALID_ROWS
+    if state.indexed_after is not None:
+        invalid_rows = _INVALID_ROWS | _INVALID_ROWS_SINCE_5
+    for table, condition in invalid_rows.items():
+        invalid = database.execute(f"SELECT 1 FROM {table} WHERE {condition} LIMIT 1").fetchone()
+        if invalid is not None:
+            yield f"a row of {table} contains an invalid value"
+    try:  # The remaining columns are encoded values, which are checked by decoding them.
+        for item in database.items.scan():
+            item_row(item)
+        SessionTable(LIMITS, SessionRows(database).read())
+        yield from _hold_problems(database)
+        yield from _stocktake_problems(database)
+    except (msgspec.MsgspecError, TypeError, ValueError) as error:
+        yield f"a row of sessions, reservations, stocktakes or items cannot be read: {error}"
+
+
+def _counter_problems(state: StoreState) -> Iterator[str]:
+    """Check that the numbers in the state row are consistent, and leave room to count on."""
     forgotten_to = state.keys_forgotten_to or 0
     indexed_after = state.indexed_after or 0
     numbers = (state.index, state.seq, state.keys, state.voters_index, forgotten_to, indexed_after)
@@ -144,41 +164,30 @@ def _type_problems(database: Database, state: StoreState) -> Iterator[str]:
         yield "the log position is out of range"
     if not 0 <= state.time_us <= COUNT_MAX:
         yield "the log time is out of range"
-    if state.horizon != NO_HORIZON and not _is_possible(state):
+    if state.horizon != NO_HORIZON and not _has_possible_horizon(state):
         yield "the archive horizon is out of range"
     salvage = state.salvage
-    if (
-        not 0 <= salvage.seq <= state.seq
-        or max(salvage.last_reservation, salvage.last_count) > COUNT_MAX
-    ):
+    largest_id = max(salvage.last_reservation, salvage.last_count)
+    if not 0 <= salvage.seq <= state.seq or largest_id > COUNT_MAX:
         yield "the point of the last salvage is out of range"
-    since_5 = {} if state.indexed_after is None else _INVALID_ROWS_SINCE_5
-    for table, invalid in (_INVALID_ROWS | since_5).items():
-        if (
-            database.execute(f"SELECT 1 FROM {table} WHERE {invalid} LIMIT 1").fetchone()
-            is not None
-        ):
-            yield f"a row of {table} contains an invalid value"
-    try:
-        for item in database.items.scan():
-            item_row(item)
-        SessionTable(LIMITS, SessionRows(database).read())
-        yield from _hold_problems(database)
-        decode_count = msgspec.msgpack.Decoder(CountRow).decode
-        for number, count_state, body in database.execute("SELECT id, state, body FROM counts"):
-            row = decode_count(body)
-            if (row.id, row.state) != (number, count_state) or row.state not in tuple(CountState):
-                yield f"stocktake {number} has an inconsistent id or state"
-    except (msgspec.MsgspecError, TypeError, ValueError) as error:
-        yield f"a row of sessions, reservations, stocktakes or items cannot be read: {error}"
 
 
-def _is_possible(state: StoreState) -> bool:
+def _stocktake_problems(database: Database) -> Iterator[str]:
+    """Check that each stocktake's body agrees with the columns by which it is looked up."""
+    decode_count = msgspec.msgpack.Decoder(CountRow).decode
+    for number, count_state, body in database.execute("SELECT id, state, body FROM counts"):
+        row = decode_count(body)
+        if (row.id, row.state) != (number, count_state) or row.state not in tuple(CountState):
+            yield f"stocktake {number} has an inconsistent id or state"
+
+
+def _has_possible_horizon(state: StoreState) -> bool:
+    """Return whether archiving can have produced the state's horizon."""
     horizon = state.horizon
     numbers = (horizon.due_us, horizon.last_reservation, horizon.last_count, *horizon.removed)
     return (
         state.indexed_after is not None
-        and all(0 <= each <= COUNT_MAX for each in numbers)
+        and all(0 <= number <= COUNT_MAX for number in numbers)
         and horizon.removed <= (horizon.seq, 0) <= (state.seq, 0)
         and horizon.step_lines > 0
     )

@@ -12,7 +12,7 @@ import msgspec
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.damage import is_damage
-from distinv.inventory.database.table import Layout, Summary, Table
+from distinv.inventory.database.table import Summary, Table, TableDefinition
 from distinv.inventory.state.horizon import NO_HORIZON, NO_SALVAGE, Horizon, Salvage
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
@@ -93,11 +93,11 @@ _decode_state = msgspec.msgpack.Decoder(StoreState).decode
 
 
 def _table(name: str, key: str, values: str = "", label: str = "") -> cached_property[Table]:
-    layout = Layout(name, tuple(key.split()), tuple(values.split()), label)
+    definition = TableDefinition(name, tuple(key.split()), tuple(values.split()), label)
 
     def table(database: Database) -> Table:
         summaries = database.summaries
-        return Table(database, layout, None if summaries is None else summaries.get(name))
+        return Table(database, definition, None if summaries is None else summaries.get(name))
 
     return cached_property(table)
 

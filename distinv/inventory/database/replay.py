@@ -27,6 +27,7 @@ from distinv.inventory.protocol.history import (
     Effect,
     Kind,
     LastCount,
+    LineEffect,
     PartlyReversed,
     Record,
     Reversed,
@@ -201,8 +202,12 @@ class Replay:
         return None
 
     def _add(self, record: Record, effect: Effect) -> Iterator[str]:
+        """Replay one effect, and yield its inconsistencies."""
         yield from self._check_creation(effect)
-        recounts = {(at.sku, at.location): each for at, each in zip(effect.lines, effect.recounts)}
+        recounts = {
+            (line.sku, line.location): recount
+            for line, recount in zip(effect.lines, effect.recounts)
+        }
         for key, recount in recounts.items():
             if recount.before != self.last_counts.get(key):
                 yield f"a count of {_name(key)} does not link to the previous count"
@@ -211,53 +216,62 @@ class Replay:
             self.last_counts.pop(key, None)
             if recount.after is not None:
                 self.last_counts[key] = recount.after
-        moved = 0
+        is_movement = effect.kind not in NON_MOVING_KINDS
         for line in effect.lines:
-            key = line.sku, line.location
-            level = self.levels.setdefault(key, ReplayedLevel())
-            is_linked = line.previous_version or record.seq > self.linked_after
-            if is_linked and (line.previous_version or line.previous) != level.version:
-                yield f"a line of {_name(key)} does not link to the previous change"
-            level.on_hand += line.delta
-            level.version = record.seq
-            moved += line.delta
-            found = line.on_hand, line.reserved, line.committed, line.waiting
-            expected = level.on_hand, level.reserved, level.committed, level.waiting
-            if found != expected:
-                yield (
-                    f"{_name(key)} should have {expected} (on hand, reserved, committed, "
-                    f"waiting), not {found}"
-                )
-            if effect.kind in NON_MOVING_KINDS:
-                if line.delta:
-                    yield f"a reservation changed the on-hand quantity of {_name(key)}"
-                continue
+            yield from self._add_line(record.seq, line, is_movement=is_movement)
+        if effect.kind == Kind.TRANSFER and sum([line.delta for line in effect.lines]) != 0:
+            yield "the quantities of a transfer do not add up to zero"
+
+    def _add_line(self, seq: int, line: LineEffect, *, is_movement: bool) -> Iterator[str]:
+        """Replay one line, and check its figures and its links to the level's earlier lines."""
+        key = line.sku, line.location
+        level = self.levels.setdefault(key, ReplayedLevel())
+        has_version_link = line.previous_version != 0 or seq > self.linked_after
+        linked_version = line.previous_version or line.previous
+        if has_version_link and linked_version != level.version:
+            yield f"a line of {_name(key)} does not link to the previous change"
+        level.on_hand += line.delta
+        level.version = seq
+        found = line.on_hand, line.reserved, line.committed, line.waiting
+        expected = level.on_hand, level.reserved, level.committed, level.waiting
+        if found != expected:
+            yield (
+                f"{_name(key)} should have {expected} (on hand, reserved, committed, "
+                f"waiting), not {found}"
+            )
+        if is_movement:
             if line.previous != level.chain:
                 yield f"a ledger line of {_name(key)} does not link to the previous line"
-            level.chain = record.seq
-        if effect.kind == Kind.TRANSFER and moved:
-            yield "the quantities of a transfer do not add up to zero"
+            level.chain = seq
+        elif line.delta:
+            yield f"a reservation changed the on-hand quantity of {_name(key)}"
 
     def _check_creation(self, effect: Effect) -> Iterator[str]:
         """Check that each reservation and stocktake is created once, before any other use."""
         row = effect.subject
         if isinstance(row, ReservationRow):
-            what, creates = "reservation", effect.kind in (Kind.RESERVE, Kind.BACKORDER)
+            what = "reservation"
+            creates = effect.kind in (Kind.RESERVE, Kind.BACKORDER)
         elif isinstance(row, CountRow):
-            what, creates = "stocktake", effect.kind == Kind.OPEN_COUNT
+            what = "stocktake"
+            creates = effect.kind == Kind.OPEN_COUNT
         else:
             return
-        known = row.id <= self.last_ids[type(row)]  # Ids are assigned in increasing order.
-        if known == creates:
-            yield f"{what} {row.id} was {'created twice' if known else 'never created'}"
-        elif creates:
+        is_known = row.id <= self.last_ids[type(row)]  # Ids are assigned in increasing order.
+        if not creates:
+            if not is_known:
+                yield f"{what} {row.id} was never created"
+        elif is_known:
+            yield f"{what} {row.id} was created twice"
+        else:
             self.last_ids[type(row)] = row.id
             self.created[type(row)] += 1
 
     def _apply_subjects(self, record: Record, effect: Effect) -> None:
         """Apply the parts of an effect that are not stock changes."""
         if effect.item is not None:
-            before, after = self.items.get(effect.item.sku, effect.item), effect.item
+            after = effect.item
+            before = self.items.get(after.sku, after)
             is_deleted = effect.kind == Kind.DELETE_ITEM
             if is_deleted or (before.unit, before.scale) != (after.unit, after.scale):
                 self.former_units.append((before, record.seq))

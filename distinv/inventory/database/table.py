@@ -56,7 +56,9 @@ class Summary(msgspec.Struct, array_like=True, gc=False):
     """Sum of the checksums. It reveals an outdated row, whose own checksum is valid."""
 
 
-class Layout(NamedTuple):
+class TableDefinition(NamedTuple):
+    """A table's name, and the names of its key and value columns."""
+
     name: str
     key: tuple[str, ...]
     values: tuple[str, ...]
@@ -71,24 +73,26 @@ class Table:
     """
 
     def __init__(
-        self, database: sqlite3.Connection, layout: Layout, summary: Summary | None
+        self, database: sqlite3.Connection, definition: TableDefinition, summary: Summary | None
     ) -> None:
         """`summary` is None if the schema has no checksum columns."""
-        self.name, self.label, self._key_size = layout.name, layout.label, len(layout.key)
+        self.name = definition.name
+        self.label = definition.label
+        self._key_size = len(definition.key)
         self.summary = summary or Summary()
         self.digest_change = 0
         """Amount by which writes have changed the state digest."""
         self.scrubbed = Summary()
         """Summary of the rows that the current scrub has read, kept current as they change."""
         self._database = database
-        self._layout = layout
-        self._seed = crc32(layout.name.encode())
+        self._definition = definition
+        self._seed = crc32(definition.name.encode())
         self._has_columns = summary is not None
-        self._columns = ", ".join(layout.key + layout.values)
+        self._columns = ", ".join(definition.key + definition.values)
         extra = "previous, checksum" if self._has_columns else "NULL, NULL"
         self._select = f"SELECT {self._columns}, {extra} FROM {self.name}"
-        self._where_key = "WHERE " + " AND ".join(f"{column} = ?" for column in layout.key)
-        self._select_next = f"{self._select} {_range(layout.key, '>=', self._key_size)} LIMIT 1"
+        self._where_key = "WHERE " + " AND ".join(f"{column} = ?" for column in definition.key)
+        self._select_next = f"{self._select} {_range(definition.key, '>=', self._key_size)} LIMIT 1"
 
     # --- reading ------------------------------------------------------------------------------
 
@@ -103,7 +107,7 @@ class Table:
             some = list(keys[start : start + _FOUND_AT_ONCE])
             # Padding to a power of two limits the number of different statements.
             some += some[: (1 << (len(some) - 1).bit_length()) - len(some)]
-            where = f"WHERE {self._layout.key[0]} IN (?{', ?' * (len(some) - 1)})"
+            where = f"WHERE {self._definition.key[0]} IN (?{', ?' * (len(some) - 1)})"
             for row in self.select(where, *some):
                 found[row[0]] = row
         for key in keys:
@@ -207,7 +211,7 @@ class Table:
             yield (following := stored)
 
     def unchecked(self, operator: str, bound: Key, limit: str = "") -> sqlite3.Cursor:
-        clauses = _range(self._layout.key, operator, len(bound))
+        clauses = _range(self._definition.key, operator, len(bound))
         return self._database.execute(f"{self._select} {clauses} {limit}", bound)
 
     def _following(self, bound: Key) -> Stored | None:
@@ -284,7 +288,7 @@ class Table:
         """Replace existing rows without reading them, and return their new hashes."""
         if not rows:
             return []
-        size, columns = self._key_size, self._layout.values
+        size, columns = self._key_size, self._definition.values
         hashes = list(map(self.hash_of, rows))
         self._count(rows, list(map(sub, hashes, old_hashes)))
         if self._has_columns:
@@ -307,7 +311,7 @@ class Table:
             following = self._following(high)
             self._check_link(high, following)
             self._link([(self._previous(found[0]), following)])
-            key, slots = ", ".join(self._layout.key), ", ".join("?" * size)
+            key, slots = ", ".join(self._definition.key), ", ".join("?" * size)
             where = f"WHERE ({key}) >= ({slots}) AND ({key}) <= ({slots})"
             deleted = self._database.execute(f"DELETE FROM {self.name} {where}", low + high)
             if deleted.rowcount != len(rows):

@@ -163,18 +163,31 @@ class LedgerTable:
         """Return the unit and scale that an item had at `seq`, if a later written command changed
         them or deleted the item. The row has a name only if that command deleted the item.
         """
-        rows = sorted([(at, key) for key, at in self._written_units(sku) if at > seq])
-        record = self.reader.record(rows[0][0]) if rows else None
+        retired = sorted(
+            [(by_seq, key) for key, by_seq in self._written_units(sku) if by_seq > seq]
+        )
+        if not retired:
+            return None
+        first_seq, _ = retired[0]
+        record = self.reader.record(first_seq)
         if record is None:
             return None
-        changes = [(each.kind, each.item) for each in record.effects if each.item is not None]
-        puts = [item for kind, item in changes if item.sku == sku and kind != Kind.DELETE_ITEM]
-        deleted = [item for kind, item in changes if item.sku == sku and kind == Kind.DELETE_ITEM]
+        deleted: list[ItemRow] = []
+        introduced: set[bytes] = set()
+        for effect in record.effects:
+            if effect.item is None or effect.item.sku != sku:
+                continue
+            if effect.kind == Kind.DELETE_ITEM:
+                deleted.append(effect.item)
+            else:
+                introduced.add(former_unit_key(sku, effect.item.unit, effect.item.scale))
         # A command can retire several units. It has introduced all but the first of them itself.
-        introduced = {former_unit_key(sku, item.unit, item.scale) for item in puts}
-        key = min([key for at, key in rows if at == record.seq], key=introduced.__contains__)
-        _, unit, scale = key.decode().split("\0")
-        return ItemRow(sku, deleted[0].name if deleted else "", unit, int(scale), {}, False, 0)
+        keys = [key for by_seq, key in retired if by_seq == first_seq]
+        older_keys = [key for key in keys if key not in introduced]
+        original_key = older_keys[0] if older_keys else keys[0]
+        _, unit, scale = original_key.decode().split("\0")
+        name = deleted[0].name if deleted else ""
+        return ItemRow(sku, name, unit, int(scale), {}, False, 0)
 
     # --- reading ------------------------------------------------------------------------------
 

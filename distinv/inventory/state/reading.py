@@ -265,28 +265,28 @@ class Reader:
                 raise error_of(*rows.missing(query.id))
             return Reservations(self.seq, (row,))
         self._tables.write()
-        numbers = None if query.reference is None else self._ids_for_reference(query.reference)
-        if numbers is None and query.state is not None and query.state < State.FULFILLED:
-            found = self._numbered(rows.live, query)
-        elif numbers is None:
-            found = rows.after(query.after, reverse=query.newest_first)
-        else:
-            found = self._numbered(numbers, query)
         listed: list[ReservationRow] = []
-        room_bytes, scanned_max = self._limits.page_bytes, self._limits.page_scan_rows
-        for scanned, row in enumerate(found, 1):
-            skus = [line[0] for line in (*row.lines, *row.fulfilled)]
-            if (
-                query.sku in (None, *skus)
-                and query.state in (None, row.state)
-                and query.reference in (None, row.reference)
-                and not rows.horizon.covers(row)
-            ):
+        bytes_left = self._limits.page_bytes
+        for scanned, row in enumerate(self._candidate_reservations(query), 1):
+            skus = [sku for sku, _, _ in (*row.lines, *row.fulfilled)]
+            if _matches(query, row, skus) and not rows.horizon.covers(row):
                 listed.append(row)
-                room_bytes -= 100 + sum(4 * len(sku) + 20 for sku in skus)
-            if len(listed) == query.limit or room_bytes <= 0 or scanned == scanned_max:
+                bytes_left -= 100 + sum(4 * len(sku) + 20 for sku in skus)  # This is an estimate.
+            is_full = len(listed) == query.limit or bytes_left <= 0
+            if is_full or scanned == self._limits.page_scan_rows:
                 return Reservations(self.seq, tuple(listed), row.id)
         return Reservations(self.seq, tuple(listed))
+
+    def _candidate_reservations(self, query: ReservationsQuery) -> Iterable[ReservationRow]:
+        """Return the reservations that may match, in the query's order, from the best source."""
+        rows = self._tables.reservations.rows
+        if query.reference is not None:
+            numbers = self._ids_for_reference(query.reference)
+            if numbers is not None:
+                return self._numbered(numbers, query)
+        if query.state is not None and query.state < State.FULFILLED:
+            return self._numbered(rows.live, query)  # The open reservations are in memory.
+        return rows.after(query.after, reverse=query.newest_first)
 
     def _ids_for_reference(self, reference: str) -> set[int] | None:
         """Return the ids of reservations that may have this reference, according to the ledger's
@@ -319,16 +319,19 @@ class Reader:
     def _numbered(
         self, numbers: Iterable[int], query: ReservationsQuery
     ) -> Iterator[ReservationRow]:
+        """Yield the reservations with these ids that follow the query's cursor, in its order."""
         rows = self._tables.reservations.rows
         for number in sorted(numbers, reverse=query.newest_first):
-            after = query.after
-            if after is None or (number < after if query.newest_first else number > after):
-                row = rows.live.get(number) or rows.read(number)
-                if row is None and number <= self._tables.database.state.salvage.last_reservation:
+            if query.after is not None:
+                follows = number < query.after if query.newest_first else number > query.after
+                if not follows:
                     continue
-                if row is None:
-                    raise StoreDamaged(f"the store is damaged: reservation {number} is missing")
+            row = rows.live.get(number) or rows.read(number)
+            if row is not None:
                 yield row
+            elif number > self._tables.database.state.salvage.last_reservation:
+                # Only a salvage may have dropped a reservation.
+                raise StoreDamaged(f"the store is damaged: reservation {number} is missing")
 
     def counts(self, query: CountsQuery) -> Counts:
         counts = self._tables.counts
@@ -464,3 +467,12 @@ def _listed(table: Table, prefix: str, after: str | tuple[str, str] | None) -> I
     cursor = (after,) if isinstance(after, str) else after or ()
     rows = table.after(cursor) if cursor >= (prefix,) else table.scan((prefix,))
     return takewhile(lambda row: row[0].startswith(prefix), rows) if prefix else rows
+
+
+def _matches(query: ReservationsQuery, row: ReservationRow, skus: list[str]) -> bool:
+    """Return whether a reservation with these SKUs passes all the filters that a query sets."""
+    if query.sku is not None and query.sku not in skus:
+        return False
+    if query.state is not None and query.state != row.state:
+        return False
+    return query.reference is None or query.reference == row.reference

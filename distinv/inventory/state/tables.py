@@ -329,12 +329,15 @@ class Tables:
     def shift_levels(self, shifts: Iterable[Shift], seq: int, chained: bool) -> list[LedgerRow]:
         """Apply shifts to levels, and return one ledger line for each.
 
-        If `chained` is set, each line becomes the new head of its level's history chain.
+        If `chained` is set, each line becomes the new head of its level's history chain. Every
+        order passes through this loop, so its steps are not separate functions.
         """
         lines: list[LedgerRow] = []
         for cell, on_hand, reserved, committed in shifts:
-            item, location = cell.item, cell.location
-            waiting, version = cell.waiting, cell.version
+            item = cell.item
+            location = cell.location
+            waiting = cell.waiting
+            old_version = cell.version
             if waiting:
                 self.backorders.touch(cell)
             if item.threshold is not None and location.sellable:
@@ -342,8 +345,11 @@ class Tables:
             after = cell.on_hand + on_hand
             if on_hand:
                 cell.on_hand = after
-                if not after or after == on_hand:
-                    location.stocked += 1 if after else -1
+                if not after:  # The level has run out.
+                    location.stocked -= 1
+                    self._dirty_locations[location.name] = location
+                elif after == on_hand:  # The level was empty.
+                    location.stocked += 1
                     self._dirty_locations[location.name] = location
             if reserved or committed:
                 cell.reserved += reserved
@@ -351,7 +357,8 @@ class Tables:
             cell.version = seq
             previous = 0
             if chained:
-                previous, cell.chain = cell.chain, seq
+                previous = cell.chain
+                cell.chain = seq
             if cell.dirty:
                 self._repeats += 1
             else:
@@ -366,8 +373,11 @@ class Tables:
                 cell.committed,
                 previous,
             )
-            if (waiting or version != previous) and self._links_versions:
-                lines.append((*line, waiting, 0 if version == previous else version))
+            # From protocol 3 on, a line has two more fields, unless both would be 0.
+            if old_version != previous and self._links_versions:
+                lines.append((*line, waiting, old_version))
+            elif waiting and self._links_versions:
+                lines.append((*line, waiting, 0))
             else:
                 lines.append(line)
         return lines
