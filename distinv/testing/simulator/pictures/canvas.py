@@ -19,8 +19,8 @@ from distinv.testing.simulator.pictures.layout import (
     GAP,
     LINE,
     MARGIN,
+    DiagramGeometry,
     Labels,
-    Layout,
     width_of,
 )
 from distinv.testing.simulator.pictures.marks import Mark
@@ -75,7 +75,9 @@ class Canvas:
         for mark in marks:
             self._marks[mark.at_us].append(mark)
         names = recording.names
-        self._layout = Layout(sorted(names, key=lambda host: (len(names[host]), names[host])))
+        self._layout = DiagramGeometry(
+            sorted(names, key=lambda host: (len(names[host]), names[host]))
+        )
         self._labels = Labels()
         self._drawn_labels: set[tuple[str, int, bool, str]] = set()
         """The labels drawn so far, to avoid drawing the same label twice."""

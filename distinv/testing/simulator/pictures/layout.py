@@ -54,7 +54,7 @@ class Gap:
 
 
 @define
-class Layout:
+class DiagramGeometry:
     """Positions of the diagram's elements, in pixels from the top left corner."""
 
     hosts: Sequence[str]

@@ -50,7 +50,7 @@ class Change(NamedTuple):
     state: State
 
 
-class Line(NamedTuple):
+class TraceLine(NamedTuple):
     """One line of the run's trace."""
 
     at_us: int
@@ -79,7 +79,7 @@ class Recording:
         self.changes: list[Change] = []
         self.commits: list[tuple[int, str, int]] = []
         """The (time, host, index) at which each commit index was first seen."""
-        self.lines: list[Line] = []
+        self.lines: list[TraceLine] = []
         self.names: dict[str, str] = {}
         """Server names by host, in the order of the server numbers."""
         self.owners: dict[int, str] = {}
@@ -115,7 +115,7 @@ class Recording:
             datagram.arrived_us = at_us
 
     def add_line(self, at_us: int, who: str, text: str) -> None:
-        self.lines.append(Line(at_us, who, text))
+        self.lines.append(TraceLine(at_us, who, text))
 
     def observe(self) -> None:
         """Record any changes of server state. The world calls this after every event."""
