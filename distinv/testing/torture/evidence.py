@@ -9,7 +9,7 @@ one command, which takes effect at most once.
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
 from attrs import define, field, frozen
 from msgspec.structs import replace
@@ -89,7 +89,7 @@ class Evidence:
 
     @property
     def last_seq(self) -> int:
-        observed = [each.seq for each in self.observations]
+        observed = [observation.seq for observation in self.observations]
         return max([*self.placed, *self.ledger.rows, *observed], default=0)
 
 
@@ -100,21 +100,28 @@ def gather(calls: list[Call]) -> Evidence:
     return collector.evidence
 
 
-_Line: TypeAlias = tuple[int, Call]
-"""A pair of a call's position in the history and the call itself."""
+class _Attempt(NamedTuple):
+    """A call that sent a command."""
+
+    line: int
+    """The call's position in the history."""
+    call: Call
 
 
 class _Collector:
+    """Fills an `Evidence` from its calls."""
+
     def __init__(self, evidence: Evidence) -> None:
         self.evidence = evidence
         self._resolved: dict[str, Call] = {}
         """Maps each idempotency key to the `resolve` call that returned its final outcome."""
-        self._attempts: dict[str, list[_Line]] = {}
+        self._attempts: dict[str, list[_Attempt]] = {}
         """The attempts for each caller-supplied idempotency key, in order of start time."""
-        self._indeterminate: dict[str, list[_Line]] = {}
+        self._indeterminate: dict[str, list[_Attempt]] = {}
         """Commands whose callers never learned the outcome, keyed by the command's reference."""
 
     def read(self) -> None:
+        """Read the queries first, because they settle the commands with an unknown outcome."""
         evidence = self.evidence
         for call in evidence.calls:
             if call.operation == "resolve":
@@ -123,17 +130,19 @@ class _Collector:
                 self._read_page(call)
             if call.seq is not None and call.end is not None and call.outcome != "error":
                 evidence.observations.append(Observation(call.end, call.seq, call))
-        for line in enumerate(evidence.calls):
-            if line[1].is_command:
-                self._read_command(line)
+        for line, call in enumerate(evidence.calls):
+            if call.is_command:
+                self._read_command(_Attempt(line, call))
         for attempts in self._attempts.values():
             self._read_attempts(attempts)
-        self._fill()
-        evidence.unplaced += [call for lines in self._indeterminate.values() for _, call in lines]
+        self._place_from_ledger()
+        for attempts in self._indeterminate.values():
+            self._leave_unplaced(attempts)
 
     # --- queries --------------------------------------------------------------------------------
 
     def _read_resolve(self, call: Call) -> None:
+        """Remember the final outcome of a key, and report lookups that contradict each other."""
         key = str(call.arguments.get("key", ""))
         if call.outcome not in ("accepted", "refused", "none"):
             return
@@ -148,11 +157,13 @@ class _Collector:
         )
 
     def _read_page(self, call: Call) -> None:
+        """Add a page to the ledger. A first page starts again, so only the last read counts."""
         if call.outcome != "value":
             return
         ledger = self.evidence.ledger
         if call.arguments.get("after") is None:
-            ledger.rows, ledger.references = {}, {}
+            ledger.rows = {}
+            ledger.references = {}
         for seq, sku, location, delta, on_hand, kind, reference in call.answer["entries"]:
             ledger.rows.setdefault(seq, []).append((sku, location, delta, on_hand, kind))
             known = ledger.references.setdefault(seq, reference)
@@ -164,86 +175,94 @@ class _Collector:
 
     # --- commands -------------------------------------------------------------------------------
 
-    def _read_command(self, line: _Line) -> None:
-        at, call = line
+    def _read_command(self, attempt: _Attempt) -> None:
+        """Place a command if its response gives its seq, and otherwise keep it for later."""
+        line, call = attempt
         outcome = call.outcome
         if outcome in ("none", "value", "error"):
             self._report("client", "a command returned an invalid outcome", call)
         elif outcome == "refused":
             if call.seq is not None:
-                self._place(Placement(call.seq, call, False, call.start, at))
+                self._place(Placement(call.seq, call, False, call.start, line))
         elif call.key:
-            self._attempts.setdefault(call.key, []).append(line)
+            self._attempts.setdefault(call.key, []).append(attempt)
         elif outcome == "accepted":
             if call.answer.get("replayed"):
                 self._report(
                     "answer", "a command without an idempotency key was reported as replayed", call
                 )
-            self._place(Placement(call.seq or 0, call, True, call.start, at))
+            self._place(Placement(call.seq or 0, call, True, call.start, line))
         elif outcome == "unavailable":
             self.evidence.never[call.reference] = call
         else:
-            self._read_indeterminate(line)
+            self._read_indeterminate(attempt)
 
-    def _read_indeterminate(self, line: _Line) -> None:
-        at, call = line
+    def _read_indeterminate(self, attempt: _Attempt) -> None:
+        """Settle an unknown outcome by a `resolve` call, or leave it to the ledger."""
+        line, call = attempt
         resolved = self._resolved.get(str(call.answer.get("key", "")))
         if resolved is None:
-            self._indeterminate.setdefault(call.reference, []).append(line)
+            self._indeterminate.setdefault(call.reference, []).append(attempt)
         elif resolved.outcome == "none":
             self.evidence.never[call.reference] = resolved
         elif resolved.seq is not None:
             accepted = resolved.outcome == "accepted"
             # Check the result of `resolve` as if it were the command's own response.
             answered = replace(call, end=resolved.end, answer=resolved.answer, seq=resolved.seq)
-            self._place(Placement(resolved.seq, answered, accepted, call.start, at))
+            self._place(Placement(resolved.seq, answered, accepted, call.start, line))
 
-    def _read_attempts(self, attempts: list[_Line]) -> None:
+    def _read_attempts(self, attempts: list[_Attempt]) -> None:
         """Process all attempts that used the same idempotency key and were not rejected."""
-        key, reference = attempts[0][1].key, attempts[0][1].reference
-        done = [call for _, call in attempts if call.outcome == "accepted"]
-        resolved = self._resolved.get(key)
+        first_call = attempts[0].call
+        accepted = [attempt for attempt in attempts if attempt.call.outcome == "accepted"]
+        indeterminate = [attempt for attempt in attempts if attempt.call.outcome in _INDETERMINATE]
+        confirmations = [attempt.call for attempt in accepted]
+        resolved = self._resolved.get(first_call.key)
         if resolved is not None and resolved.outcome == "accepted":
-            done.append(resolved)
-        first = [
-            (at, call)
-            for at, call in attempts
-            if call.outcome == "accepted" and not call.answer.get("replayed")
-        ]
-        if len({call.seq for call in done}) > 1 or len(first) > 1:
-            self._report("twice", f"the key {key} took effect more than once", *done)
-        indeterminate = [line for line in attempts if line[1].outcome in _INDETERMINATE]
-        if done:
-            possible = first or indeterminate or attempts
-            begun = min(call.start for _, call in possible)
-            at = possible[0][0] if len(possible) == 1 else None
-            self._place(Placement(done[0].seq or 0, possible[0][1], True, begun, at))
-            # The other attempts may have been rejected earlier, each with its own seq.
-            self.evidence.unplaced += [call for _, call in indeterminate[0 if first else 1 :]]
-        elif indeterminate:
-            self._indeterminate.setdefault(reference, []).extend(indeterminate)
+            confirmations.append(resolved)
+        if not confirmations:
+            if indeterminate:
+                self._indeterminate.setdefault(first_call.reference, []).extend(indeterminate)
+            else:
+                self.evidence.never[first_call.reference] = attempts[-1].call
+            return
+
+        executed = [attempt for attempt in accepted if not attempt.call.answer.get("replayed")]
+        self._check_once(first_call.key, confirmations, executed)
+        seq = confirmations[0].seq or 0
+        if executed:
+            self._place_one_of(seq, executed)
+            self._leave_unplaced(indeterminate)
+        elif indeterminate:  # Only replays were answered, so one of these attempts was executed.
+            self._place_one_of(seq, indeterminate)
+            self._leave_unplaced(indeterminate[1:])
         else:
-            self.evidence.never[reference] = attempts[-1][1]
+            self._place_one_of(seq, attempts)
+
+    def _check_once(self, key: str, confirmations: list[Call], executed: list[_Attempt]) -> None:
+        """Report a key that got two seqs, or two responses that are not replays."""
+        seqs = {call.seq for call in confirmations}
+        if len(seqs) > 1 or len(executed) > 1:
+            self._report("twice", f"the key {key} took effect more than once", *confirmations)
 
     # --- the ledger -----------------------------------------------------------------------------
 
-    def _fill(self) -> None:
+    def _place_from_ledger(self) -> None:
         """Find the seqs of commands with an unknown outcome in the ledger."""
-        ledger, placed = self.evidence.ledger, self.evidence.placed
-        by_reference = {each.call.reference: each.call for each in placed.values()}
-        for seq, reference in sorted(ledger.references.items()):
+        placed = self.evidence.placed
+        by_reference = {placement.call.reference: placement.call for placement in placed.values()}
+        for seq, reference in sorted(self.evidence.ledger.references.items()):
             if seq in placed:
                 continue
-            lines = self._indeterminate.pop(reference, None)
-            if lines is not None:
-                begun = min(call.start for _, call in lines)
-                at = lines[0][0] if len(lines) == 1 else None
-                self._place(Placement(seq, lines[0][1], True, begun, at))
-                self.evidence.unplaced += [call for _, call in lines[1:]]
-            else:
+            attempts = self._indeterminate.pop(reference, None)
+            if attempts is None:
                 self._report_row(seq, reference, by_reference.get(reference))
+            else:
+                self._place_one_of(seq, attempts)
+                self._leave_unplaced(attempts[1:])
 
     def _report_row(self, seq: int, reference: str, placed: Call | None) -> None:
+        """Report a command in the ledger that no call explains. `placed` has the same reference."""
         report = self.evidence.never.get(reference)
         if report is not None:
             text = (
@@ -260,14 +279,25 @@ class _Collector:
 
     # --- results --------------------------------------------------------------------------------
 
+    def _place_one_of(self, seq: int, candidates: list[_Attempt]) -> None:
+        """Record an accepted command, which any one of these attempts may have executed."""
+        begun = min(attempt.call.start for attempt in candidates)
+        line = candidates[0].line if len(candidates) == 1 else None
+        self._place(Placement(seq, candidates[0].call, True, begun, line))
+
+    def _leave_unplaced(self, attempts: list[_Attempt]) -> None:
+        """Record attempts that may have been rejected unnoticed, each with a seq of its own."""
+        self.evidence.unplaced += [attempt.call for attempt in attempts]
+
     def _place(self, placement: Placement) -> None:
-        seq, placed = placement.seq, self.evidence.placed
+        """Record which command got a seq, and report a seq that is missing or already taken."""
+        seq = placement.seq
         if seq < 1:
             self._report(
                 "answer", "the response to a command has no sequence number", placement.call
             )
             return
-        first = placed.setdefault(seq, placement)
+        first = self.evidence.placed.setdefault(seq, placement)
         if first is not placement:
             self._report("twice", f"seq {seq} was assigned twice", first.call, placement.call)
 

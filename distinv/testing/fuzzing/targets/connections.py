@@ -32,15 +32,17 @@ class Connections(Fuzz):
         self._scratch = memoryview(bytearray(READ_BYTES))
 
     def generate(self) -> bytes:
+        """Return a valid greeting and some frames, and usually mutate one of these parts."""
         mutator = self._mutator
         parts = [MAGIC + self._random.randbytes(2)]
         parts += (self._frame() for _ in range(mutator.below(8)))
         if mutator.below(3):
-            at = mutator.below(len(parts))
-            parts[at] = mutator.mutate_bytes(parts[at])
+            index = mutator.below(len(parts))
+            parts[index] = mutator.mutate_bytes(parts[index])
         return self._random.randbytes(_SCHEDULE_BYTES) + b"".join(parts)
 
     def _frame(self) -> bytes:
+        """Return a frame with a huge, a tiny or a real datagram."""
         mutator = self._mutator
         choice = mutator.below(20)
         if choice == 0:
@@ -56,40 +58,64 @@ class Connections(Fuzz):
         return anyio.run(self._receive, Random(data[:_SCHEDULE_BYTES]), data[_SCHEDULE_BYTES:])
 
     async def _receive(self, random: Random, stream: bytes) -> str:
-        reported: list[Connection] = []
-        shared = Shared(_OWN_PORT, READ_BYTES, TcpStats(), reported.append, self._scratch)
-        dialed = random.random() < 0.5
-        connection = Connection(shared, lambda port: (_HOST, port), dialed=dialed)
-        peer = _Peer(random, stream)
-        received: list[Datagram] = []
+        """Let a connection receive a stream, check the result, and return the kind of outcome."""
+        receiver = _Receiver(random, self._scratch)
+        receiver.read_all(_Peer(random, stream))
+        # A stream that is shorter than the magic bytes may still turn out to be valid.
+        is_foreign = not MAGIC.startswith(stream[: len(MAGIC)])
+        assert receiver.connection.closed == is_foreign, "wrong verdict"
+        assert bool(receiver.stats.rejected) == is_foreign, "wrong verdict"
+        expected_datagrams = []
+        expected_reply = b""
+        if not is_foreign and len(stream) >= _GREETING_BYTES:
+            expected_datagrams = _datagrams_of(stream)
+            if not receiver.has_dialed:  # The side that dials sends its greeting first.
+                expected_reply = MAGIC + _OWN_PORT.to_bytes(2)
+        assert receiver.datagrams == expected_datagrams, "wrong datagrams"
+        assert receiver.connection._output == expected_reply, "wrong reply to the greeting"
+        if is_foreign:
+            return "rejected"
+        return "delivered" if receiver.datagrams else "taken"
 
-        def take() -> None:
-            frames, before = random.choice((1, 2, 64)), len(received)
-            if not connection.take_untrusted(received, frames):
-                reported.clear()
-            assert len(received) - before <= frames, "a batch exceeds its limit"
 
-        def backlog() -> int:
-            return len(connection._input) - connection._taken
+class _Receiver:
+    """Stands in for the transport, and takes a connection's frames at random moments."""
 
-        while peer.unread and not connection.closed:
-            paused = connection._read(cast(socket, peer))
-            assert backlog() < _FRAME_BYTES_MAX + READ_BYTES, "the input exceeds its limit"
-            while paused and backlog() >= _FRAME_BYTES_MAX:
-                assert reported, "reading is paused, but there is no frame to take"
-                take()
-            if reported and random.random() < 0.5:
-                take()
-        while reported:
-            take()
+    def __init__(self, random: Random, scratch: memoryview) -> None:
+        self._random = random
+        self._ready: list[Connection] = []
+        """Contains the connection from when it reports frames until they are all taken."""
+        self.stats = TcpStats()
+        shared = Shared(_OWN_PORT, READ_BYTES, self.stats, self._ready.append, scratch)
+        self.has_dialed = random.random() < 0.5
+        self.connection = Connection(shared, lambda port: (_HOST, port), dialed=self.has_dialed)
+        self.datagrams: list[Datagram] = []
 
-        foreign = any(got != wanted for got, wanted in zip(stream, MAGIC))
-        greeted = not foreign and len(stream) >= _GREETING_BYTES
-        assert connection.closed == bool(shared.stats.rejected) == foreign, "wrong verdict"
-        assert received == (_datagrams_of(stream) if greeted else []), "wrong datagrams"
-        reply = MAGIC + _OWN_PORT.to_bytes(2) if greeted and not dialed else b""
-        assert connection._output == reply, "wrong reply to the greeting"
-        return "rejected" if foreign else "delivered" if received else "taken"
+    def read_all(self, peer: _Peer) -> None:
+        """Read a peer's whole stream, and check that the buffer stays bounded and never blocks."""
+        while peer.unread and not self.connection.closed:
+            is_paused = self.connection._read(cast(socket, peer))
+            assert self._backlog() < _FRAME_BYTES_MAX + READ_BYTES, "the input exceeds its limit"
+            while is_paused and self._backlog() >= _FRAME_BYTES_MAX:
+                assert self._ready, "reading is paused, but there is no frame to take"
+                self._take_batch()
+            if self._ready and self._random.random() < 0.5:
+                self._take_batch()
+        while self._ready:
+            self._take_batch()
+
+    def _take_batch(self) -> None:
+        """Take up to a random number of frames, and check that the connection keeps to it."""
+        frames_max = self._random.choice((1, 2, 64))
+        taken_before = len(self.datagrams)
+        has_more = self.connection.take_untrusted(self.datagrams, frames_max)
+        if not has_more:
+            self._ready.clear()
+        assert len(self.datagrams) - taken_before <= frames_max, "a batch exceeds its limit"
+
+    def _backlog(self) -> int:
+        """Return the number of bytes that have been read but not yet taken."""
+        return len(self.connection._input) - self.connection._taken
 
 
 class _Peer:
@@ -114,7 +140,8 @@ def _datagrams_of(stream: bytes) -> list[Datagram]:
     datagrams: list[Datagram] = []
     while len(head := read(2)) == 2:
         size = int.from_bytes(head)
-        if 0 < len(data := read(size)) == size:
+        data = read(size)
+        if data and len(data) == size:  # An empty or unfinished frame is no datagram.
             datagrams.append((data, source))
     return datagrams
 

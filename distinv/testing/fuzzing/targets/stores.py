@@ -161,22 +161,25 @@ class _Entries(_StoreFuzz):
 
 
 def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:
+    """Return whether only a leader with a newer protocol could have appended this payload."""
     try:
         batch = decode_batch(data)
     except msgspec.ValidationError:
-        return True
+        return True  # The payload is well-formed, but has a command that this release lacks.
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
-    agreements = [each for each in batch if isinstance(each, ClusterSettings)]
-    if any(each.protocol > NEWEST_PROTOCOL or not are_known(each.limits) for each in agreements):
-        return True
-    if any(isinstance(each, LimitChange) and not are_known(each.limits) for each in batch):
-        return True
-    commands = [each.command for each in batch if isinstance(each, SessionCommand)]
-    return any(
-        command and (is_from_later_release(command) or is_premature(command, machine))
-        for command in commands
-    )
+    return any(_needs_later_release(command, machine) for command in batch)
+
+
+def _needs_later_release(command: LogCommand, machine: StateMachine) -> bool:
+    """Return whether a command has a protocol, limit or operation that the store does not know."""
+    if isinstance(command, ClusterSettings):
+        return command.protocol > NEWEST_PROTOCOL or not are_known(command.limits)
+    if isinstance(command, LimitChange):
+        return not are_known(command.limits)
+    if isinstance(command, SessionCommand) and command.command:
+        return is_from_later_release(command.command) or is_premature(command.command, machine)
+    return False
 
 
 def _batches(seed: int) -> list[bytes]:
