@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
 from distinv.testing.simulator.cluster.cluster import LEADER
-from distinv.testing.simulator.cluster.servers import DAMAGES
+from distinv.testing.simulator.cluster.server_store import DAMAGES
 from distinv.testing.simulator.cluster.settings import (
     CONNECTED,
     ELECTIONS,

@@ -11,7 +11,8 @@ from random import Random
 from distinv.core.bootstrap import odd_voters
 from distinv.core.quorum import majority
 from distinv.testing.simulator.cluster.cluster import SimCluster
-from distinv.testing.simulator.cluster.servers import DAMAGES, SimServer
+from distinv.testing.simulator.cluster.server_store import DAMAGES
+from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import MS
 from distinv.testing.simulator.faults.kinds import Blank, Crash, Damage, Fault, LoseWrite, Rot
 from distinv.testing.simulator.scenario import Overdue

@@ -207,7 +207,7 @@ class Scenario:
             if leader is server:
                 break
             self.log(f"{leader.name} is asked to transfer leadership to {server.name}")
-            leader.transfer_leadership(server.node_id)
+            leader.operator.transfer_leadership(server.node_id)
             yield self.sleep(self.world.timing.transfer_us, unless=lambda: server.leads)
         self.assume(server.leads, f"{server.name} leads")
         self.log(f"{server.name} leads")

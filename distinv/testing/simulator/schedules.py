@@ -122,7 +122,7 @@ def swap_and_election(stage: Scenario) -> Script:
     )
     kept, goes = stage.random.sample([v for v in stage.voters(leader) if v is not leader], 2)
     wanted = tuple(sorted([leader.node_id, kept.node_id, newcomer.node_id]))
-    leader.change_vote(goes.node_id, votes=False)
+    leader.operator.change_vote(goes.node_id, votes=False)
     yield stage.until("the leader has appended the voter change", lambda: stage.is_changing(leader))
     stage.assume(
         stage.voter_ids(leader) == wanted, f"{newcomer.name} replaces {goes.name} as a voter"
@@ -159,7 +159,7 @@ def leavers_switched_off(stage: Scenario) -> Script:
     stage.assume(len(stage.voters(leader)) == 5, "there are five voters")
     leaver = stage.random.choice([each for each in stage.servers if each is not leader])
     yield stage.until("the server that will leave the cluster is running", lambda: leaver.engine)
-    leaver.leave()
+    leaver.operator.leave()
     leader = yield from _voter_change(stage)
     change = stage.node(leader).voters_index
     staying = [each for each in stage.voters(leader) if each is not leader]
@@ -210,7 +210,7 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
     while not three_vote():
         yield from stage.wait_for_leader()
         if stage.leader not in (None, removed):
-            stage.leader.change_vote(removed.node_id, votes=False)
+            stage.leader.operator.change_vote(removed.node_id, votes=False)
         yield stage.sleep(stage.world.timing.admin_timeout_us, unless=three_vote)
     assert stage.leader is not None
     leader = stage.leader
@@ -634,7 +634,7 @@ def switch_while_away(stage: Scenario) -> Script:
     goes = stage.random.choice(voters)
     while newcomer not in stage.voters(newcomer) or not stage.agrees(stage.servers, 3):
         leader = yield from stage.wait_for_leader()
-        leader.change_vote(goes.node_id, votes=False)
+        leader.operator.change_vote(goes.node_id, votes=False)
         yield stage.sleep(stage.world.timing.admin_timeout_us)
     yield from stage.make_lead(newcomer)
     yield stage.wait_for_responses()

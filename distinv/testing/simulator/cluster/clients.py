@@ -382,8 +382,7 @@ class SimClient(Process):
     def turn(self) -> None:
         session, world, now = self.session, self.world, self.now
         assert session is not None
-        arrived, self.inbox = self.inbox, []
-        for data, source in arrived:
+        for data, source in self.take_inbox():
             session.traffic.receive(data, source, now)
         if now >= self._due:
             session.traffic.on_deadline(now)
@@ -405,6 +404,7 @@ class SimClient(Process):
             self.wake(self.world.now)
 
     def _on_completion(self, completion: Completion) -> None:
+        """Check the result of a call that has ended, and continue the client's work."""
         if self._watch is not None and completion.call == self._watching:
             self._on_watch_response(self._watch, completion)
             return
@@ -416,16 +416,7 @@ class SimClient(Process):
             self._on_switched(call, completion)
             return
         if completion.call in self._final:
-            self._final.remove(completion.call)
-            expired = isinstance(completion.error, OutcomeUnknown) and self._has_expired(command)
-            if expired or (isinstance(completion.error, TimedOut) and self._was_held_up):
-                self._final.append(self._submit(FINAL_COMMAND))
-                self.wake(self.world.now + 5)
-            elif completion.error is not None and not self._is_excused(completion.error):
-                self.problems.append(f"{self.who}: the final call failed: {completion.error!r}")
-                if isinstance(completion.error, StoreDamaged):
-                    self._damage_problems.append(self.problems[-1])
-            self.final_done = not self._final
+            self._on_final_call_ended(completion, command)
         else:
             self._call_later()
         if completion.error is not None:
@@ -440,6 +431,28 @@ class SimClient(Process):
             self.world.note(self.who, f"gets the response to {label}", text=False)
         elif not self._met_damage(completion.value):
             self._on_answer(call, completion.value)
+
+    def _on_final_call_ended(self, completion: Completion, command: PendingCommand | None) -> None:
+        """Judge one of the calls that must succeed after the faults have ended."""
+        self._final.remove(completion.call)
+        error = completion.error
+        if self._deserves_another_try(error, command):
+            self._final.append(self._submit(FINAL_COMMAND))
+            self.wake(self.world.now + 5)
+        elif error is not None and not self._is_excused(error):
+            problem = f"{self.who}: the final call failed: {error!r}"
+            self.problems.append(problem)
+            if isinstance(error, StoreDamaged):
+                self._damage_problems.append(problem)
+        self.final_done = not self._final
+
+    def _deserves_another_try(
+        self, error: Exception | None, command: PendingCommand | None
+    ) -> bool:
+        """Return whether a final call failed only through the aftermath of an earlier fault."""
+        if isinstance(error, OutcomeUnknown) and self._has_expired(command):
+            return True
+        return isinstance(error, TimedOut) and self._was_held_up
 
     def _on_error(
         self, call: CommandCall | _QueryCall, command: PendingCommand | None, error: Exception

@@ -23,7 +23,8 @@ from distinv.multicast.api import MulticastFactory
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.clients import SimClient
 from distinv.testing.simulator.cluster.fault_budget import FaultBudget
-from distinv.testing.simulator.cluster.servers import SimServer, WriteTrap
+from distinv.testing.simulator.cluster.server_traps import WriteTrap
+from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.world import FOREVER_US, Process, World
 
 LEADER = "leader"

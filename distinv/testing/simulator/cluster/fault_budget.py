@@ -9,6 +9,7 @@ A damaged journal counts as lost, because its server may have to rejoin under a 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TypeAlias
 
 from distinv.config import Limits
 from distinv.core.bootstrap import odd_voters
@@ -17,6 +18,8 @@ from distinv.core.quorum import majority
 from distinv.entry import NodeId
 from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import PlanSettings
+
+VoterIds: TypeAlias = tuple[NodeId, ...]
 
 
 class FaultBudget:
@@ -36,7 +39,8 @@ class FaultBudget:
     @property
     def _lost(self) -> list[NodeId]:
         """The ids that will never take part again."""
-        return [*self._wiped, *[node for each in self._servers for node in each.lost_ids]]
+        given_up = [node for server in self._servers for node in server.lost_ids]
+        return [*self._wiped, *given_up]
 
     # --- fault phase --------------------------------------------------------------------------
 
@@ -50,31 +54,44 @@ class FaultBudget:
             return False
         if rots and self.might_form_second_cluster(server):
             return False
-        others = [each.disk for each in self._servers if each is not server]
-        if not any(disk.last_index and not disk.rotten for disk in others):
+        if not any(_has_intact_log(other) for other in self._servers if other is not server):
             return False  # Only this server knows that the bootstrap has succeeded.
-        votes = any(server.node_id in voters for voters in sets)
-        if not votes and any(_count_in(voters, self._removed) for voters in sets):
-            return False  # This learner is about to replace a removed voter.
+        if self._may_replace_voter(server, sets):
+            return False
+        return self._keeps_majority_without(server, sets, rots=rots)
+
+    def _may_replace_voter(self, server: SimServer, sets: Sequence[VoterIds]) -> bool:
+        """Return whether a server is a learner that may be about to replace a removed voter."""
+        if any(server.node_id in voters for voters in sets):
+            return False
+        return any(_count_in(voters, self._removed) for voters in sets)
+
+    def _keeps_majority_without(
+        self, server: SimServer, sets: Sequence[VoterIds], *, rots: bool
+    ) -> bool:
+        """Return whether every present and future voter set can spare this server's disk too."""
         rotten = self._rotten()
-        lost = [*self._lost, *rotten, server.node_id]
-        most = odd_voters(self._plan.servers, self._limits.voters_max)
-        if len({*rotten, server.node_id}) > most - majority(most):
+        most_voters = odd_voters(self._plan.servers, self._limits.voters_max)
+        if len({*rotten, server.node_id}) > _spare(most_voters):
             return False  # A server with undetected corruption may still be promoted.
+        lost = [*self._lost, *rotten, server.node_id]
         if (rots or rotten) and not self._may_shrink(lost, self._removed):
             return False
-        return all(
-            _count_in(voters, lost) <= len(voters) - majority(len(voters)) for voters in sets
-        )
+        return all(_count_in(voters, lost) <= _spare(len(voters)) for voters in sets)
 
     def may_damage(self, server: SimServer) -> bool:
         """Allow damage to a store if enough intact ones remain to outvote and repair it."""
-        known = () if server.engine is None else server.engine.servers()
-        voting = sum(each.votes or self._plan.shared_log for each in known)
-        if any(len(voters) == 1 for voters in self.sets()):
+        if server.engine is None:
             return False
-        bad = [each for each in self._servers if each is server or each.is_spoiled]
-        return voting >= 3 and len(bad) <= voting - majority(voting)
+        known = server.engine.servers()
+        if self._plan.shared_log:  # Relays have no votes, and all of them compare their stores.
+            voting = len(known)
+        else:
+            voting = len([peer for peer in known if peer.votes])
+        if voting < 3 or any(len(voters) == 1 for voters in self.sets()):
+            return False
+        spoiled = [other for other in self._servers if other is server or other.is_spoiled]
+        return len(spoiled) <= _spare(voting)
 
     def may_remove(self, server: SimServer) -> bool:
         """Return whether it is safe to remove this server from the voters.
@@ -86,40 +103,39 @@ class FaultBudget:
         if self._considered_reachable(self._lost):
             return False
         rotten = self._rotten()
-        return not rotten or self._may_shrink(
-            [*self._lost, *rotten], [*self._removed, server.node_id]
-        )
+        if not rotten:
+            return True
+        return self._may_shrink([*self._lost, *rotten], [*self._removed, server.node_id])
 
     def _considered_reachable(self, nodes: Sequence[NodeId]) -> bool:
         """Return whether any leader considers one of these nodes reachable."""
         roles = [server.engine.node.role for server in self._servers if server.engine is not None]
-        return any(
-            node in role.peers and role.reaches(node)
-            for role in roles
-            if isinstance(role, Leader)
-            for node in nodes
-        )
+        leaders = [role for role in roles if isinstance(role, Leader)]
+        for leader in leaders:
+            if any(node in leader.peers and leader.reaches(node) for node in nodes):
+                return True
+        return False
 
     def _may_shrink(self, lost: Sequence[NodeId], removed: Sequence[NodeId]) -> bool:
-        """Return whether a majority of the voters would still be healthy after the voter set
-        shrinks.
+        """Return whether a majority of the voters would still be healthy after the set shrinks.
 
         Assume the worst case, in which the set shrinks as far as it can and loses its healthy
         voters first.
         """
-        eligible = {
+        seemingly_healthy = {
             node for node in lost if node not in self._lost or self._considered_reachable([node])
         }
         for voters in self.sets():
-            stay = [voter for voter in voters if voter not in removed]
-            count = odd_voters(max(1, len(stay)), self._limits.voters_max)
+            staying = [voter for voter in voters if voter not in removed]
+            smallest_size = odd_voters(max(1, len(staying)), self._limits.voters_max)
             if self._plan.evicts:
-                count = min(count, self._limits.voters_min)
-            elsewhere = eligible - set(voters)  # These look healthy and may still be promoted.
+                smallest_size = min(smallest_size, self._limits.voters_min)
+            promotable = seemingly_healthy - set(voters)
             # Removals happen one at a time, so the first new set may still contain servers whose
             # removal is pending.
-            kept = voters if len(voters) - len(stay) > 1 else stay
-            if _count_in(kept, lost) + len(elsewhere) > count - majority(count):
+            pending_removals = len(voters) - len(staying)
+            kept = voters if pending_removals > 1 else staying
+            if _count_in(kept, lost) + len(promotable) > _spare(smallest_size):
                 return False
         return True
 
@@ -130,15 +146,11 @@ class FaultBudget:
         wiped server gets a new id while its peers still remember the old id, so it can count twice
         toward that threshold.
         """
-        uninitialized = [
-            each
-            for each in self._servers
-            if each is server or each.disk.rotten or not each.disk.last_index
-        ]
-        remembered = len(self._lost) + 1 if len(uninitialized) > 1 else 0
-        return len(uninitialized) + remembered >= min(
-            self._plan.expect(each.number) for each in uninitialized
-        )
+        empty = [other for other in self._servers if other is server or not _has_intact_log(other)]
+        known_ids = len(empty)
+        if len(empty) > 1:  # The other empty servers may remember this id, and all lost ones.
+            known_ids += 1 + len(self._lost)
+        return known_ids >= min(self._plan.expect(other.number) for other in empty)
 
     def lose(self, server: SimServer) -> None:
         """Wipe the server's disk, and record its id as lost."""
@@ -159,15 +171,19 @@ class FaultBudget:
 
     def _left_after_removals(self, voters: Sequence[NodeId]) -> int:
         """Return how many of these voters will remain after all pending removals."""
-        stay = [voter for voter in voters if voter not in self._removed]
-        return odd_voters(len(stay), self._limits.voters_max) if stay else 0
+        staying = [voter for voter in voters if voter not in self._removed]
+        if not staying:
+            return 0
+        return odd_voters(len(staying), self._limits.voters_max)
 
     def _rotten(self) -> list[NodeId]:
-        return [each.node_id for each in self._servers if each.disk.rotten]
+        """Return the ids of the servers whose journals are damaged."""
+        return [server.node_id for server in self._servers if server.disk.rotten]
 
-    def sets(self) -> list[tuple[NodeId, ...]]:
+    def sets(self) -> list[VoterIds]:
         """Return the voter sets that any server may consider active, now or after a restart."""
-        return list(dict.fromkeys(each for server in self._servers for each in server.voter_sets()))
+        all_sets = [voters for server in self._servers for voters in server.voter_sets()]
+        return list(dict.fromkeys(all_sets))
 
     # --- liveness phase -----------------------------------------------------------------------
 
@@ -186,31 +202,67 @@ class FaultBudget:
             return list(self._servers)
         intact = [server for server in self._servers if not server.disk.rotten]
         sets = self.sets()
-        ids = {server.node_id for server in self._servers}
-        lost_ids = {voter for voters in sets for voter in voters} - ids
+        most_voters = self._most_voters(sets)
+        if self._plan.evicts or self._may_be_outvoted(sets, faulty=_spare(most_voters)):
+            return intact
+        smallest = self._smallest_quorum(sets, most_voters)
+        if smallest is None:
+            return intact
+        return smallest
+
+    def _most_voters(self, sets: Sequence[VoterIds]) -> int:
+        """Return the largest possible voter set, in which lost ids vote beside their successors."""
+        present_ids = {server.node_id for server in self._servers}
+        lost_ids = {voter for voters in sets for voter in voters} - present_ids
         lost_ids.update(self._rotten())  # These servers may return under new ids.
-        most = odd_voters(len(self._servers) + len(lost_ids), self._limits.voters_max)
-        fewest = min([self._left_after_removals(voters) for voters in sets], default=0)
-        broken = most - majority(most)
-        if self._plan.evicts or not fewest or broken >= majority(fewest):
-            return intact  # A cluster that is not bootstrapped yet also ends up here.
+        return odd_voters(len(self._servers) + len(lost_ids), self._limits.voters_max)
 
-        def needed(voters: tuple[NodeId, ...]) -> int:
-            return majority(max(most, len(voters)))
+    def _may_be_outvoted(self, sets: Sequence[VoterIds], faulty: int) -> bool:
+        """Return whether so many faulty servers could be a majority after the pending removals."""
+        fewest_voters = min([self._left_after_removals(voters) for voters in sets], default=0)
+        if not fewest_voters:
+            return True  # A cluster that is not bootstrapped yet also ends up here.
+        return faulty >= majority(fewest_voters)
 
+    def _smallest_quorum(
+        self, sets: Sequence[VoterIds], most_voters: int
+    ) -> list[SimServer] | None:
+        """Choose servers in the plan's order until each voter set has a majority of them.
+
+        That majority must suffice even if a set grows to `most_voters`. Return None if there are
+        too few servers with an intact log.
+        """
         chosen: list[SimServer] = []
+
+        def sets_without_majority() -> list[VoterIds]:
+            chosen_ids = [server.node_id for server in chosen]
+            return [
+                voters
+                for voters in sets
+                if _count_in(voters, chosen_ids) < majority(max(most_voters, len(voters)))
+            ]
+
         for number in self._plan.quorum:
-            server = self._servers[number] if number < len(self._servers) else None
-            if server not in intact or server is None or not server.disk.last_index:
+            if number >= len(self._servers) or not _has_intact_log(self._servers[number]):
                 continue
-            chosen_ids = [each.node_id for each in chosen]
-            missing = [voters for voters in sets if _count_in(voters, chosen_ids) < needed(voters)]
-            if any(server.node_id in voters for voters in missing):
-                chosen.append(server)
-        chosen_ids = [each.node_id for each in chosen]
-        enough = all(_count_in(voters, chosen_ids) >= needed(voters) for voters in sets)
-        return chosen if enough else intact
+            candidate = self._servers[number]
+            if any(candidate.node_id in voters for voters in sets_without_majority()):
+                chosen.append(candidate)
+        if sets_without_majority():
+            return None
+        return chosen
+
+
+def _has_intact_log(server: SimServer) -> bool:
+    """Return whether a server's journal has entries and is not damaged."""
+    return bool(server.disk.last_index) and not server.disk.rotten
+
+
+def _spare(voters: int) -> int:
+    """Return how many of this number of voters can fail while a majority remains."""
+    return voters - majority(voters)
 
 
 def _count_in(voters: Sequence[NodeId], nodes: Sequence[NodeId]) -> int:
+    """Return how many of the voters are among `nodes`."""
     return len([voter for voter in voters if voter in nodes])

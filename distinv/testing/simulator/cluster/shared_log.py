@@ -157,7 +157,7 @@ class RelayServer(SimServer):
         engine = self.engine
         assert engine is not None
         assert isinstance(engine.machine, StateMachine)
-        self._jobs += 1
+        self._background.running_jobs += 1
         try:
             copy = self._snapshots.maker(engine.machine, verify=True)()
             if self.world.plan.check_us:
@@ -167,14 +167,14 @@ class RelayServer(SimServer):
             raise
         finally:
             if engine is self.engine:  # A crash has forgotten the jobs of the earlier engine.
-                self._jobs -= 1
+                self._background.running_jobs -= 1
         return copy
 
     async def install(self, head: SnapshotHead) -> None:
         await self.sleep(self.random.randrange(5_000) + self.world.plan.check_us)
-        self._installing = True
-        self._check_snapshot(head)
-        while self._installing:
+        self._background.is_installing = True
+        self._background.finish_snapshot_check(head)
+        while self._background.is_installing:
             await self.sleep(self.world.timing.tick_us)
 
 

@@ -132,6 +132,12 @@ class Process(ABC):
             reaction_us = self.world.plan.reaction_us
             self.wake(self.world.now + 5 + int(self.random.random() * reaction_us))
 
+    def take_inbox(self) -> list[tuple[bytes, Address]]:
+        """Remove and return the datagrams that have arrived, each with its source."""
+        arrived = self.inbox
+        self.inbox = []
+        return arrived
+
     def wake(self, at: int) -> None:
         """Schedule a turn at the world time `at`, unless an earlier turn is scheduled."""
         if at < self.world.now:

@@ -71,6 +71,10 @@ class ChunkResult(msgspec.Struct, frozen=True):
     digest: str
     """Digest of all events. Two versions of the code with the same digest behave identically."""
 
+    @property
+    def seeds(self) -> int:
+        return self.last - self.first + 1
+
 
 class Variant(msgspec.Struct, frozen=True):
     """The options that apply to every seed. An unknown bug or schedule raises ConfigError."""
@@ -273,9 +277,11 @@ def run(
     variant = Variant(injected_bug, schedule)
     draw_plan(0).changed(settings)
     record_file = Record(record, _Header(code_version(), injected_bug, schedule, tuple(settings)))
-    kept, todo = [], []
+    kept: list[ChunkResult] = []
+    todo: list[range] = []
     for chunk in _chunks(seeds):
-        if (done := record_file.done.get(chunk[0])) is not None and done.last == chunk[-1]:
+        done = record_file.done.get(chunk[0])
+        if done is not None and done.last == chunk[-1]:
             kept.append(done)
         else:
             todo.append(chunk)
@@ -286,64 +292,104 @@ def run(
         record_file.add(done)
         results.append(done)
         if not json:
-            _print_progress(done, sum(each.last - each.first + 1 for each in kept + results), seeds)
+            _print_progress(done, sum(result.seeds for result in kept + results), seeds)
         if first_failure and done.failed:
             break
-    return _report(seeds, kept, results, time.perf_counter() - started, json)
+    summary = _summarize(kept, results, time.perf_counter() - started)
+    if json:
+        _print_json(summary, seeds)
+    else:
+        _print_text(summary)
+    return 1 if summary.failed else 0
 
 
 def _print_progress(done: ChunkResult, ran: int, seeds: range) -> None:
-    for each in done.failed:
-        print(f"seed {each.seed} fails: {each.failure}", flush=True)
-        print(f"  reproduce with: {each.again}", flush=True)
+    for failed in done.failed:
+        print(f"seed {failed.seed} fails: {failed.failure}", flush=True)
+        print(f"  reproduce with: {failed.again}", flush=True)
     if ran % 500 == 0:
         print(f"{ran} of {len(seeds)} seeds", flush=True)
 
 
-def _report(
-    seeds: range, kept: list[ChunkResult], results: list[ChunkResult], seconds: float, json: bool
-) -> int:
-    everything = kept + results
-    ran = sum(each.last - each.first + 1 for each in results)
-    rate, events = ran / seconds, sum(each.events for each in results) / seconds
-    total = {
-        "seeds": sum(each.last - each.first + 1 for each in everything),
-        "commands": sum(each.commands for each in everything),
-        "reads": sum(each.reads for each in everything),
-        "leaderships": sum(each.leaderships for each in everything),
+class _Summary(msgspec.Struct, frozen=True):
+    """The totals of a campaign. They include saved results, but the rates do not."""
+
+    seeds: int
+    commands: int
+    reads: int
+    leaderships: int
+    faults_drawn: int
+    faults_began: Counter[str]
+    digest: str
+    failed: list[Failed]
+    run_now: int
+    """Number of seeds that had no saved result."""
+    seconds: float
+    schedules_per_second: float
+    events_per_second: float
+
+
+def _summarize(saved: list[ChunkResult], new: list[ChunkResult], seconds: float) -> _Summary:
+    """Add up the saved results and the new ones, which took `seconds` to run."""
+    chunks = saved + new
+    faults_began = Counter(dict.fromkeys(KINDS, 0))  # A kind that never began is listed too.
+    failed: list[Failed] = []
+    for chunk in chunks:
+        faults_began.update(chunk.began)
+        failed += chunk.failed
+    # The digest must not depend on which results were saved.
+    in_seed_order = sorted(chunks, key=lambda chunk: chunk.first)
+    run_now = sum(chunk.seeds for chunk in new)
+    return _Summary(
+        seeds=sum(chunk.seeds for chunk in chunks),
+        commands=sum(chunk.commands for chunk in chunks),
+        reads=sum(chunk.reads for chunk in chunks),
+        leaderships=sum(chunk.leaderships for chunk in chunks),
+        faults_drawn=sum(chunk.drawn for chunk in chunks),
+        faults_began=faults_began,
+        digest=_digest_of(chunk.digest for chunk in in_seed_order),
+        failed=failed,
+        run_now=run_now,
+        seconds=seconds,
+        schedules_per_second=run_now / seconds,
+        events_per_second=sum(chunk.events for chunk in new) / seconds,
+    )
+
+
+def _print_json(summary: _Summary, seeds: range) -> None:
+    report = {
+        "verdict": "failed" if summary.failed else "ok",
+        "range": f"{seeds.start}:{seeds.stop}",
+        "seeds": summary.seeds,
+        "commands": summary.commands,
+        "reads": summary.reads,
+        "leaderships": summary.leaderships,
+        "faults_drawn": summary.faults_drawn,
+        "faults_began": dict(summary.faults_began),
+        "digest": summary.digest,
+        "failed": msgspec.to_builtins(summary.failed),
+        "run_now": summary.run_now,
+        "seconds": round(summary.seconds, 2),
+        "schedules_per_second": round(summary.schedules_per_second, 2),
+        "events_per_second": round(summary.events_per_second),
     }
-    failed = [each for done in everything for each in done.failed]
-    began = Counter(dict.fromkeys(KINDS, 0))
-    for done in everything:
-        began.update(done.began)
-    drawn = sum(each.drawn for each in everything)
-    digest = _digest_of(done.digest for done in sorted(everything, key=lambda done: done.first))
-    if json:
-        report = {
-            "verdict": "failed" if failed else "ok",
-            "range": f"{seeds.start}:{seeds.stop}",
-            **total,
-            "faults_drawn": drawn,
-            "faults_began": dict(began),
-            "digest": digest,
-            "failed": [msgspec.to_builtins(each) for each in failed],
-            "run_now": ran,
-            "seconds": round(seconds, 2),
-            "schedules_per_second": round(rate, 2),
-            "events_per_second": round(events),
-        }
-        print(json_module.dumps(report))
-    else:
-        recorded = f" ({total['seeds'] - ran} loaded from saved results)" if kept else ""
-        print(
-            f"{total['seeds']} schedules{recorded}, {len(failed)} failed; {rate:.1f} "
-            f"schedules/s, {events:,.0f} events/s; {total['commands']:,} commands and "
-            f"{total['reads']:,} reads checked, {total['leaderships']:,} leader terms"
-        )
-        if drawn:
-            kinds = ", ".join(f"{kind} {count:,}" for kind, count in began.items())
-            print(f"{began.total():,} of {drawn:,} faults injected: {kinds}")
-        print(
-            f"digest {digest} (compare digests to check that two code versions behave identically)"
-        )
-    return 1 if failed else 0
+    print(json_module.dumps(report))
+
+
+def _print_text(summary: _Summary) -> None:
+    saved = summary.seeds - summary.run_now
+    loaded = f" ({saved} loaded from saved results)" if saved else ""
+    print(
+        f"{summary.seeds} schedules{loaded}, {len(summary.failed)} failed; "
+        f"{summary.schedules_per_second:.1f} schedules/s, "
+        f"{summary.events_per_second:,.0f} events/s; {summary.commands:,} commands and "
+        f"{summary.reads:,} reads checked, {summary.leaderships:,} leader terms"
+    )
+    if summary.faults_drawn:
+        began = summary.faults_began
+        kinds = ", ".join(f"{kind} {count:,}" for kind, count in began.items())
+        print(f"{began.total():,} of {summary.faults_drawn:,} faults injected: {kinds}")
+    print(
+        f"digest {summary.digest} (compare digests to check that two code versions behave "
+        "identically)"
+    )

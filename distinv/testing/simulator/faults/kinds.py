@@ -16,7 +16,8 @@ from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, PromiseRecord, Record
 from distinv.testing.simulator.checks.switches import describe
 from distinv.testing.simulator.cluster.cluster import LEADER, SimCluster
-from distinv.testing.simulator.cluster.servers import CrashPoint, SimServer
+from distinv.testing.simulator.cluster.server_traps import CrashPoint
+from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.wire.batch import PluginSwitch, decode_batch
 
 
@@ -247,7 +248,7 @@ class HandOver(Fault):
         leaders = cluster.servers_at(LEADER)
         for server in leaders:
             cluster.world.note(server.name, "is asked to transfer leadership")
-            server.transfer_leadership()
+            server.operator.transfer_leadership()
         return bool(leaders)
 
 
@@ -574,7 +575,7 @@ class ChangeVote(Fault):
         for leader, server in pairs:
             cluster.world.note(leader.name, f"receives a {self}")
             cluster.budget.change_vote(server, votes=self.votes)
-            leader.change_vote(server.node_id, votes=self.votes)
+            leader.operator.change_vote(server.node_id, votes=self.votes)
         return bool(pairs)
 
 
@@ -601,7 +602,7 @@ class Revoke(Fault):
         client = cluster.clients[self.client]
         cluster.world.note(leaders[0].name, f"is asked to revoke {client.who}")
         client.denied = True
-        leaders[0].revoke(client.who)
+        leaders[0].operator.revoke(client.who)
         return True
 
 
@@ -625,14 +626,14 @@ class ChangeKey(Fault):
             return False
         if self.step == "add":
             for server in servers:
-                server.change_key("add", key)
+                server.operator.change_key("add", key)
             world.keys = [world.key, key]
             return True
         if not all(server.has_key(key) for server in servers):
             return False  # Like `distinv key`, stop if a server is down or lacks the key.
         if self.step == "use":
             for server in servers:
-                server.change_key("use", key)
+                server.operator.change_key("use", key)
             cluster.old_key, world.key = world.key, key
             world.keys.reverse()
             return True
@@ -642,8 +643,8 @@ class ChangeKey(Fault):
                 client.crash()
                 world.after(1, cluster.start_client, client)
         for server in servers:
-            server.record_key_drop(cluster.old_key)
-            server.change_key("drop", cluster.old_key)
+            server.operator.record_key_drop(cluster.old_key)
+            server.operator.change_key("drop", cluster.old_key)
         world.keys = [key]
         return True
 

@@ -9,6 +9,7 @@ After the restore:
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 from distinv.testing.simulator.cluster.clients import SimClient
@@ -16,32 +17,49 @@ from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.settings import MS
 
 
+class _Stuck(Exception):
+    """The cluster has made no progress. The message describes what did not happen."""
+
+
 def lose_history(cluster: SimCluster) -> str:
     """Take a backup, run some commands, restore the backup, and run more commands.
 
     Return a description of the failure, or "" on success.
     """
-    world, history, timeout_us = cluster.world, cluster.world.history, cluster.plan.progress_us
+    world = cluster.world
     random = Random(f"restore {world.seed} {cluster.plan.stream}")
     for server in cluster.servers:
         if server not in cluster.quorum:
             server.broken = "its disk is corrupted"
             server.crash()
-
-    def run_commands(clients: list[SimClient]) -> bool:
-        for client in clients:
-            client.write_and_read()
-        return world.run_until(
-            world.now + timeout_us, lambda: all(client.final_done for client in clients)
+    try:
+        _wait(
+            cluster,
+            cluster.can_back_up,
+            "the servers never became idle, so no backup could be taken",
         )
+        index, restore = cluster.back_up(random)
+        world.note("world", f"takes a backup at entry {index}")
+        _make_history_to_lose(cluster, random)
+        _stop_servers(cluster)
 
-    def some(clients: list[SimClient]) -> list[SimClient]:
-        return random.sample(clients, random.randint(1, len(clients)))
+        world.note("world", f"is restored from the backup taken at entry {index}")
+        world.history.rewind(index)
+        restore()
+        for client in cluster.clients:
+            client.on_restore()
+        newcomer = _serve_new_client(cluster, random)
+        _serve_old_clients(cluster, random)
+    except _Stuck as stuck:
+        return f"liveness: {stuck}"
+    for client in [*cluster.clients, newcomer]:
+        if client.problems:
+            return f"liveness: {client.problems[0]}"
+    return ""
 
-    if not world.run_until(world.now + timeout_us, cluster.can_back_up):
-        return "liveness: the servers never became idle, so no backup could be taken"
-    index, restore = cluster.back_up(random)
-    world.note("world", f"takes a backup at entry {index}")
+
+def _make_history_to_lose(cluster: SimCluster, random: Random) -> None:
+    """Let the clients work after the backup, and leave some of their calls in flight."""
     if cluster.plan.switching:
         cluster.clients[0].switch_finally(random)  # The restore must undo this switch.
     for _ in range(random.choice((1, 1, 4))):
@@ -49,40 +67,60 @@ def lose_history(cluster: SimCluster) -> str:
             # The client's new session will exist only in the lost history.
             if random.random() < 0.4:
                 client.crash()
-        if not run_commands(some(cluster.clients)):
-            return "liveness: client commands did not complete after the backup"
-    for client in some(cluster.clients):
+        clients = _some_clients(cluster, random)
+        _run_commands(cluster, clients, "client commands did not complete after the backup")
+    for client in _some_clients(cluster, random):
         client.write_and_read()  # These calls are in flight when the servers stop.
-    world.run_until(world.now + random.randrange(5 * MS), lambda: False)
-    _stop_servers(cluster)
+    cluster.world.run_until(cluster.world.now + random.randrange(5 * MS), lambda: False)
 
-    world.note("world", f"is restored from the backup taken at entry {index}")
-    history.rewind(index)
-    restore()
-    for client in cluster.clients:
-        client.on_restore()
-    newcomer = SimClient(world, len(cluster.clients))
-    world.add(newcomer)
+
+def _serve_new_client(cluster: SimCluster, random: Random) -> SimClient:
+    """Add a client that never saw the lost history, and let it work in a few sessions.
+
+    These sessions may reuse the indexes, seqs and session ids of the lost history.
+    """
+    newcomer = SimClient(cluster.world, len(cluster.clients))
+    cluster.world.add(newcomer)
     newcomer.skip_setup()
-    # New sessions may reuse the indexes, seqs and session ids of the lost history.
+    failure = "the commands of a new client did not complete after the restore"
     for _ in range(random.choice((0, 2, 6))):
         newcomer.crash()
-        if not run_commands([newcomer]):
-            return "liveness: the commands of a new client did not complete after the restore"
-    if not run_commands(cluster.clients):
-        return "liveness: after the restore, an existing client is still waiting for a response"
-    for client in cluster.clients:
+        _run_commands(cluster, [newcomer], failure)
+    return newcomer
+
+
+def _serve_old_clients(cluster: SimCluster, random: Random) -> None:
+    """Require that the calls of the earlier clients end, and that they work after a restart."""
+    clients = cluster.clients
+    failure = "after the restore, an existing client is still waiting for a response"
+    _run_commands(cluster, clients, failure)
+    for client in clients:
         client.crash()
     if cluster.plan.switching:
-        cluster.clients[0].write_and_read()
-        cluster.clients[0].switch_finally(random)
-    if not run_commands(cluster.clients) or not world.run_until(
-        world.now + timeout_us, lambda: all(client.idle for client in cluster.clients)
-    ):
-        return "liveness: the commands of the restarted clients did not complete after the restore"
-    return next(
-        (f"liveness: {each}" for c in (*cluster.clients, newcomer) for each in c.problems), ""
-    )
+        clients[0].write_and_read()
+        clients[0].switch_finally(random)
+    failure = "the commands of the restarted clients did not complete after the restore"
+    _run_commands(cluster, clients, failure)
+    _wait(cluster, lambda: all(client.idle for client in clients), failure)
+
+
+def _some_clients(cluster: SimCluster, random: Random) -> list[SimClient]:
+    """Draw at least one of the clients."""
+    return random.sample(cluster.clients, random.randint(1, len(cluster.clients)))
+
+
+def _run_commands(cluster: SimCluster, clients: list[SimClient], failure: str) -> None:
+    """Let each client write and read, and wait until all of these calls have ended."""
+    for client in clients:
+        client.write_and_read()
+    _wait(cluster, lambda: all(client.final_done for client in clients), failure)
+
+
+def _wait(cluster: SimCluster, condition: Callable[[], bool], failure: str) -> None:
+    """Run the world until a condition holds, or raise `_Stuck(failure)` if that takes too long."""
+    world = cluster.world
+    if not world.run_until(world.now + cluster.plan.progress_us, condition):
+        raise _Stuck(failure)
 
 
 def _stop_servers(cluster: SimCluster) -> None:
@@ -90,10 +128,15 @@ def _stop_servers(cluster: SimCluster) -> None:
 
     The timer of an earlier fault can restart a server meanwhile. The wait then begins again.
     """
-    world, plan = cluster.world, cluster.plan
+    world = cluster.world
+    plan = cluster.plan
     drain_us = plan.latency_us + plan.reaction_us + 30 * plan.delay_us + 10 * MS
+
+    def has_restarted() -> bool:
+        return any(server.alive for server in cluster.servers)
+
     while True:
         for server in cluster.servers:
             server.crash()
-        if not world.run_until(world.now + drain_us, lambda: any(s.alive for s in cluster.servers)):
+        if not world.run_until(world.now + drain_us, has_restarted):
             return
