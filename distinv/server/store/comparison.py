@@ -24,6 +24,7 @@ class Comparison:
         """This server's latest digests by entry hash, oldest first."""
 
     def sample(self, machine: Machine) -> None:
+        """Record the machine's digest after its last entry, and keep only the latest samples."""
         entry = int.from_bytes(machine.position.hash[:_PREFIX_BYTES])
         self.samples[entry] = int(machine.state_digest()[: 2 * _PREFIX_BYTES], 16)
         if len(self.samples) > SAMPLES_MAX:
@@ -38,18 +39,39 @@ class Comparison:
 
     def is_outvoted(self, reports: Collection[StoreReport], majority: int) -> bool:
         """Return whether a majority has one and the same other digest for some entry."""
-        votes = Counter(sample for report in reports for sample in dict(report.samples).items())
-        return any(
-            count >= majority and self.samples.get(entry, digest) != digest
-            for (entry, digest), count in votes.items()
-        )
+        votes: Counter[tuple[int, int]] = Counter()
+        for report in reports:
+            votes.update(dict(report.samples).items())  # A server has one vote for each entry.
+        for (entry, digest), count in votes.items():
+            if count >= majority and _contradicts(self.samples, entry, digest):
+                return True
+        return False
 
     def is_disputed(self, reports: Collection[StoreReport], majority: int) -> bool:
         """Return whether some server differs, and no majority has confirmed this one since."""
-        opposing = [dict(each.samples) for each in reports if self.agrees(each) is False]
-        since: set[tuple[int, int]] = set()
+        opponents = [dict(report.samples) for report in reports if self.agrees(report) is False]
+        if not opponents:
+            return False
+        contested = self._samples_since_difference(opponents)
+        supporters = [report for report in reports if not contested.isdisjoint(report.samples)]
+        supporters_with_self = len(supporters) + 1
+        return supporters_with_self < majority
+
+    def _samples_since_difference(self, opponents: list[dict[int, int]]) -> set[tuple[int, int]]:
+        """Return the first sample that an opponent contradicts, and all later samples.
+
+        Agreement on an earlier sample does not show which side went wrong afterwards.
+        """
+        contested = set()
+        has_diverged = False
         for entry, digest in self.samples.items():
-            if since or any(other.get(entry, digest) != digest for other in opposing):
-                since.add((entry, digest))
-        confirming = 1 + sum(not since.isdisjoint(each.samples) for each in reports)
-        return bool(opposing) and confirming < majority
+            if any(_contradicts(samples, entry, digest) for samples in opponents):
+                has_diverged = True
+            if has_diverged:
+                contested.add((entry, digest))
+        return contested
+
+
+def _contradicts(samples: dict[int, int], entry: int, digest: int) -> bool:
+    """Return whether `samples` has another digest for the entry."""
+    return entry in samples and samples[entry] != digest

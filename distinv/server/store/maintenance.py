@@ -1,8 +1,13 @@
-"""Background work on the store: checkpoints for log compaction, and snapshot transfers."""
+"""Background work on the store: checkpoints for log compaction, and snapshot transfers.
+
+A *checkpoint* makes the store durable, after which the log entries in it may be compacted. A server
+*fetches* a snapshot if it is behind the leader's log, or to *repair* a bad store. The invariants
+that this module refers to are in `repair.py`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from functools import partial
 
 from distinv._util.field_types import TEXT_CHARS_MAX
@@ -37,7 +42,8 @@ class Maintenance:
         self.sender = SnapshotSender(self._prepare_copy, timing, limits)
         self.journal_scrub = JournalScrub(context)
         self.retention = Retention(context)
-        self._endpoint = endpoint = context.endpoint
+        endpoint = context.endpoint
+        self._endpoint = endpoint
         self._log = context.log
         self._servers = servers
         self.fetch = SnapshotFetch(
@@ -59,6 +65,7 @@ class Maintenance:
         self.problem = ""
         """The reason why this server's store must not be copied, or ""."""
         self.repairs = 0
+        """Number of times that a snapshot has replaced a bad store."""
         self.rejected = b""
         """Digest of the last received snapshot that was damaged."""
         self.purge_index = 0
@@ -74,21 +81,127 @@ class Maintenance:
         if copy is not None:
             jobs.append(BackgroundJob(partial(_attempt, copy), self._copied, self.sender.failed))
         # The scrub needs no timer of its own, because it waits for the periodic check below.
-        if now >= self.next_check_at and (scrub := self.journal_scrub.take_job(now)):
-            jobs.append(scrub)
+        if now >= self.next_check_at:
+            scrub = self.journal_scrub.take_job(now)
+            if scrub is not None:
+                jobs.append(scrub)
         if not self._checkpointing and self._checkpoint_due(machine, now):
             self._checkpointing = True
-            jobs.append(
-                BackgroundJob(
-                    prepared(machine.checkpointer), self._checkpointed, _nothing, fatal=True
-                )
-            )
+            checkpoint = prepared(machine.checkpointer)
+            jobs.append(BackgroundJob(checkpoint, self._checkpointed, _nothing, fatal=True))
         self.has_work = self.sender.wanted or machine.checkpoint_due
         return jobs
 
+    def on_deadline(self, now: int) -> None:
+        """Discard a snapshot that is no longer requested, and request the next chunk of a fetch."""
+        self.sender.on_deadline(now)
+        request = self.fetch.on_deadline(self._snapshot_above, now)
+        if request is not None:
+            source, pull = request
+            self._send(source, pull, now)
+
+    # --- checkpoints and compaction -----------------------------------------------------------
+
+    def _checkpoint_due(self, machine: Machine, now: int) -> bool:
+        """Return whether to start a checkpoint now. Run the periodic check if its time has come."""
+        if now < self.next_check_at:
+            return machine.checkpoint_due
+        if self.purge_index > self._node.log.base.index:
+            self.next_check_at = now + self._timing.retry_us  # Replies wait for the purge.
+            return True
+        self.next_check_at = now + self._timing.compact_us
+        if self.journal_scrub.needs_compaction or self._node.log.should_compact(self._limits):
+            return True
+        if not machine.damage:
+            has_shrunk = machine.shrink_wal()
+            if not has_shrunk:
+                return True  # The write-ahead log can shrink only after a checkpoint.
+        return machine.checkpoint_due
+
+    def _checkpointed(self, position: Position | StorageError, now: int) -> None:
+        """Compact the log, now that the store is durable up to `position`."""
+        node = self._node
+        self._checkpointing = False
+        if isinstance(position, StorageError):
+            return  # The store is damaged or lost, and the repair deals with that.
+        if node.log.base.index < self.purge_index <= position.index:
+            # Invariant 6: the entry must leave the journal, even if other servers still need it.
+            self._step(StoreDurable(position.index, keep_recent=False), now)
+            node.snapshot_write_id = node.durability.next_write_id  # This write ends the purge.
+        if node.is_repairing and self.fetch.has_begun:
+            return  # The entries after the incoming snapshot will be applied again.
+        if self.journal_scrub.needs_compaction:
+            # Damaged entries are of no use to any server.
+            index = min(position.index, self.journal_scrub.damaged_to)
+            self._step(StoreDurable(index, keep_recent=False), now)
+        self._step(StoreDurable(min(position.index, self._compaction_limit(now))), now)
+
+    def _compaction_limit(self, now: int) -> int:
+        """Return the highest index that no snapshot transfer or lagging server needs in the log."""
+        if self._node.is_repairing:
+            # The source may still be making the requested snapshot, which may end at any entry.
+            snapshot_index: int | None = self._node.log.base.index
+        else:
+            snapshot_index = self.sender.floor()
+        return self.retention.compaction_limit(snapshot_index, now)
+
+    def on_unreadable_entries(self, problem: str, last_index: int) -> None:
+        """Compact the log past damaged entries at once, because another server waits for them."""
+        self.journal_scrub.on_damage(problem, last_index)
+        self.next_check_at = 0
+
+    def purge(self, index: int) -> None:
+        """Make the store durable, and then drop the log up to `index` (invariant 6)."""
+        self.purge_index = index
+        self.next_check_at = 0
+
+    def is_purging(self) -> bool:
+        """Return whether a purge is under way. End it if a restart can no longer undo it."""
+        is_compacted = self.purge_index <= self._node.log.base.index
+        is_compaction_durable = self._node.may_fetch_snapshot
+        if is_compacted and is_compaction_durable:
+            self.purge_index = 0
+        return self.purge_index > 0
+
+    # --- sending snapshots --------------------------------------------------------------------
+
+    def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
+        """Handle a request for a snapshot chunk, from another server or for a backup."""
+        if self._node.bootstrap is not None:
+            return
+        base = self._node.log.base.index
+        for_backup = all(server.node != receiver for server in self._servers())
+        if not self._may_give_copy(for_backup=for_backup):
+            self._send(receiver, SnapshotPart(None, 0, b"", self.problem), now)
+            return
+        part = self.sender.on_pull(
+            receiver, pull, base=base, applied=applied, now=now, for_backup=for_backup
+        )
+        if self.sender.wanted:
+            self.has_work = True
+        if part is not None:
+            self._send(receiver, part, now)
+
+    def _may_give_copy(self, *, for_backup: bool) -> bool:
+        """Return whether the store may be copied. No server gets a suspect one (invariant 5)."""
+        if not self.problem:
+            return True
+        # A suspect store that still serves clients may be the best one that a backup can get.
+        return for_backup and not self._node.withdrawn
+
     def _prepare_copy(self) -> Callable[[], SnapshotSource]:
+        """Return the function that makes a snapshot in a worker thread."""
         make = partial(self._context.stores.maker, verify=self.sender.must_check)
         return prepared(make, self._context.machine)
+
+    def _copied(self, result: SnapshotSource | StorageError, now: int) -> None:
+        """Give the sender the snapshot that a job has made, or the reason why there is none."""
+        if isinstance(result, StorageError):
+            problem = f"cannot make a snapshot: {result}"
+            self._log(problem, "warning")
+            self.sender.failed(problem[:TEXT_CHARS_MAX], now)
+        else:
+            self.sender.made(result, now)
 
     def on_rejected(self, receiver: NodeId, digest: bytes) -> None:
         """Check this server's store if the receiver has found damage in a snapshot of it."""
@@ -97,13 +210,150 @@ class Maintenance:
             name = self._node.name_of(receiver)
             self._log(f"{name} found damage in a snapshot; checking this server's store", "warning")
 
-    def _copied(self, result: SnapshotSource | StorageError, now: int) -> None:
-        if isinstance(result, StorageError):
-            problem = f"cannot make a snapshot: {result}"
-            self._log(problem, "warning")
-            self.sender.failed(problem[:TEXT_CHARS_MAX], now)
-        else:
-            self.sender.made(result, now)
+    # --- fetching snapshots -------------------------------------------------------------------
+
+    def want(self, source: NodeId, now: int) -> None:
+        """Fetch a snapshot from `source`, whose log no longer has the entries that we need."""
+        if not self._node.may_fetch_snapshot:
+            return  # The leader will report again that this server is behind.
+        if self.fetch.source is None:
+            self._failures.clear()
+            self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
+        elif source in self._failures:
+            source = self._instead_of(source, self.fetch.source)
+        self._fetch_from(source, now)
+
+    def repair_from(self, sources: list[NodeId], now: int) -> None:
+        """Fetch a replacement for the store from one of `sources`, or stop if there is none."""
+        node = self._node
+        if self.received() is not None:
+            return  # A snapshot is about to be installed.
+        # The snapshot in a shared log takes precedence, and replaces the store too.
+        if not sources or node.needs_snapshot:
+            if node.is_repairing:
+                self.fetch.stop()
+            node.is_repairing = False
+            return
+        if self.fetch.source is not None:
+            if not node.is_repairing:
+                return  # The server is behind, and the snapshot for that will repair it too.
+            if self.fetch.source in sources:
+                return
+        node.is_repairing = True
+        self.fetch.stop()
+        self.want(self._next_of(sources), now)
+
+    def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
+        """Handle a received snapshot chunk. If the source reports a problem, ask another server."""
+        problem = self.fetch.on_part(source, part, now)
+        if not problem:
+            if part.head is not None:
+                self._failures.pop(source, None)  # The source has a snapshot after all.
+            return
+        names = {server.node: server.name for server in self._servers()}
+        failure = f"{names.get(source) or self._node.name_of(source)} {problem}"
+        if self._log_throttle.allows(str(source), now):
+            self._log(failure, "error")
+        if self.fetch.source is not None:
+            self._failures[source] = failure
+            self._ask_next(now)
+
+    def received(self) -> SnapshotHead | None:
+        """Return the head of the snapshot that is ready to be verified and installed, if any."""
+        node = self._node
+        head = self.fetch.complete
+        if head is None:
+            return None
+        if node.is_repairing:
+            if self._awaits_entries_up_to(head.position.index):
+                return None
+        elif node.has_store and node.applied < node.commit:
+            return None  # The snapshot will be compared with all that this server has committed.
+        return head
+
+    def _awaits_entries_up_to(self, index: int) -> bool:
+        """Return whether a repair must wait for the log to reach the end of its snapshot."""
+        node = self._node
+        if not node.voters:
+            # A relay skips no records for another server's snapshot, so it first reads up to there.
+            return node.durability.durable_index < index
+        # After a restart, the committed entries become usable only once there is a leader.
+        usable_index = max(node.applied, node.commit_emitted)
+        return usable_index < index <= node.commit
+
+    def reject(self, now: int, *, is_damaged: bool) -> int:
+        """Discard the received snapshot, and return the delay before the next attempt.
+
+        The source of a damaged snapshot learns of it from `rejected`, and another server is asked.
+        """
+        source = self.fetch.source
+        head = self.fetch.complete
+        if not is_damaged or source is None or head is None:
+            return self.fetch.reject(now)
+        # Only the first damaged snapshot costs no delay, in case every server sends one.
+        delay_us = 0
+        if self.rejected:
+            delay_us = self.fetch.reject(now)
+        self.fetch.stop()
+        self.rejected = head.digest
+        self._asked = source
+        self._failures[source] = f"{self._node.name_of(source)} sent a damaged one"
+        self._ask_next(now)
+        return delay_us
+
+    @property
+    def _snapshot_above(self) -> int:
+        """The index that a fetched snapshot must exceed."""
+        node = self._node
+        if node.is_repairing:
+            # A repair can use any snapshot that the log continues (invariant 4).
+            return max(node.log.base.index - 1, 0)
+        return node.commit
+
+    # --- choosing a source --------------------------------------------------------------------
+
+    def _running_sources(self) -> dict[NodeId, Address | None]:
+        """Return the addresses of the other running servers whose snapshots would be new enough."""
+        sources = {}
+        for server in self._servers():
+            if server.node == self._node.self_id or server.role == "unreachable":
+                continue
+            if server.index > self._snapshot_above:
+                sources[NodeId(server.node)] = server.address
+        return sources
+
+    def _instead_of(self, failed: NodeId, current: NodeId) -> NodeId:
+        """Choose a source in place of a leader that failed, and may now be checking its store."""
+        running = self._running_sources()
+        if current != failed and current in running:
+            return current
+        untried = [server for server in running if server not in self._failures]
+        return min(untried, default=failed)
+
+    def _next_of(self, servers: Collection[NodeId]) -> NodeId:
+        """Choose the server whose id follows that of the last one asked, wrapping around.
+
+        The servers take turns even across fetches, because one of them may never answer.
+        """
+        last_asked = self._asked or 0
+        later = [server for server in servers if server > last_asked]
+        self._asked = min(later) if later else min(servers)
+        return self._asked
+
+    def _ask_next(self, now: int) -> None:
+        """Continue the fetch with the next running server, after a short delay."""
+        sources = self._running_sources()
+        if sources:
+            self._fetch_from(self._next_of(sources), now + self._timing.retry_us)
+
+    def _fetch_from(self, source: NodeId, start_at: int) -> None:
+        """Point the fetch at `source`, and connect to that server if necessary."""
+        address = self._running_sources().get(source)
+        if address is not None and not self._endpoint.connected(source):
+            self._endpoint.connect(source, address, self._node.now)
+        self.fetch.want(source, self._snapshot_above, start_at)
+
+    # --- problems for the operator ------------------------------------------------------------
 
     def snapshot_problem(self) -> str:
         """Return a problem with sending, obtaining or installing a snapshot, or ""."""
@@ -111,6 +361,7 @@ class Maintenance:
         return problem[:TEXT_CHARS_MAX]
 
     def _fetch_problem(self) -> str:
+        """Return the reason why the current fetch makes no progress, or ""."""
         if self.fetch.source is None:
             return ""
         failure = self.fetch.lacks_room or self._failures.get(self.fetch.source)
@@ -128,190 +379,9 @@ class Maintenance:
             "folder out of the data directory"
         )
 
-    def _checkpoint_due(self, machine: Machine, now: int) -> bool:
-        """Return whether enough has been written to justify a checkpoint, or whether compaction is
-        due.
-        """
-        if now >= self.next_check_at:
-            if self.purge_index > self._node.log.base.index:
-                self.next_check_at = now + self._timing.retry_us
-                return True
-            self.next_check_at = now + self._timing.compact_us
-            if self.journal_scrub.needs_compaction:
-                return True
-            if self._node.log.should_compact(self._limits) or not (
-                machine.damage or machine.shrink_wal()
-            ):
-                return True
-        return machine.checkpoint_due
-
-    def _checkpointed(self, position: Position | StorageError, now: int) -> None:
-        self._checkpointing, node = False, self._node
-        if isinstance(position, StorageError):
-            return
-        if node.log.base.index < self.purge_index <= position.index:
-            self._step(StoreDurable(position.index, keep_recent=False), now)
-            node.snapshot_write_id = node.durability.next_write_id
-        if node.is_repairing and self.fetch.has_begun:
-            return  # The entries after the incoming snapshot will be applied again.
-        if self.journal_scrub.needs_compaction:
-            index = min(position.index, self.journal_scrub.damaged_to)
-            self._step(StoreDurable(index, keep_recent=False), now)
-        floor = self.sender.floor()
-        if node.is_repairing:
-            floor = node.log.base.index  # The source may still be making the requested snapshot.
-        limit = self.retention.compaction_limit(floor, now)
-        self._step(StoreDurable(min(position.index, limit)), now)
-
-    def on_unreadable_entries(self, problem: str, last_index: int) -> None:
-        """Compact the log past damaged entries at once, because another server waits for them."""
-        self.journal_scrub.on_damage(problem, last_index)
-        self.next_check_at = 0
-
-    def purge(self, index: int) -> None:
-        """Make the store durable, and then drop the log up to `index`."""
-        self.purge_index, self.next_check_at = index, 0
-
-    def is_purging(self) -> bool:
-        if self.purge_index <= self._node.log.base.index and self._node.may_fetch_snapshot:
-            self.purge_index = 0
-        return self.purge_index > 0
-
-    def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
-        """Handle a request for a snapshot chunk, from another server or for a backup."""
-        if self._node.bootstrap is not None:
-            return
-        base = self._node.log.base.index
-        for_backup = all(server.node != receiver for server in self._servers())
-        if self.problem and (self._node.withdrawn or not for_backup):
-            self._send(receiver, SnapshotPart(None, 0, b"", self.problem), now)
-            return
-        part = self.sender.on_pull(
-            receiver, pull, base=base, applied=applied, now=now, for_backup=for_backup
-        )
-        self.has_work = self.has_work or self.sender.wanted
-        if part is not None:
-            self._send(receiver, part, now)
-
-    def want(self, source: NodeId, now: int) -> None:
-        """Fetch a snapshot from `source`, whose log no longer has the entries that we need."""
-        if not self._node.may_fetch_snapshot:
-            return  # The leader will report again that this server is behind.
-        if self.fetch.source is None:
-            self._failures.clear()
-            self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
-        elif source in self._failures:
-            source = self._instead_of(source, self.fetch.source)
-        self._fetch_from(source, now)
-
-    def _instead_of(self, failed: NodeId, current: NodeId) -> NodeId:
-        """Choose a source in place of a leader that failed, and may now be checking its store."""
-        running = self._running_sources()
-        if current != failed and current in running:
-            return current
-        untried = [server for server in running if server not in self._failures]
-        return min(untried, default=failed)
-
-    def _running_sources(self) -> dict[NodeId, Address | None]:
-        """Return the other servers that are running and have applied more than this one."""
-        return {
-            NodeId(server.node): server.address
-            for server in self._servers()
-            if server.node != self._node.self_id
-            and server.role != "unreachable"
-            and server.index > self._above
-        }
-
-    def _fetch_from(self, source: NodeId, at: int) -> None:
-        address = self._running_sources().get(source)
-        if address is not None and not self._endpoint.connected(source):
-            self._endpoint.connect(source, address, self._node.now)
-        self.fetch.want(source, self._above, at)
-
-    @property
-    def _above(self) -> int:
-        """The index that a snapshot must exceed. A repair can use any that the log continues."""
-        node = self._node
-        return max(node.log.base.index - 1, 0) if node.is_repairing else node.commit
-
-    def repair_from(self, sources: list[NodeId], now: int) -> None:
-        """Fetch a replacement for the store from one of `sources`, or stop if there is none."""
-        node, fetch = self._node, self.fetch
-        if self.received() is not None:
-            return
-        if not sources or node.needs_snapshot:
-            if node.is_repairing:
-                fetch.stop()
-            node.is_repairing = False
-        elif fetch.source is None or (node.is_repairing and fetch.source not in sources):
-            node.is_repairing = True
-            fetch.stop()
-            self.want(self._next_of(sources), now)
-
-    def received(self) -> SnapshotHead | None:
-        """Return the head of the snapshot that is ready to be verified and installed, if any.
-
-        A relay skips no records for another server's snapshot, so it first reads up to there.
-        """
-        head, node = self.fetch.complete, self._node
-        if head is not None and node.is_repairing and not node.voters:
-            return head if head.position.index <= node.durability.durable_index else None
-        if head is not None and node.is_repairing:
-            # After a restart, the committed entries become usable only once there is a leader.
-            usable_index = max(node.applied, node.commit_emitted)
-            if usable_index < head.position.index <= node.commit:
-                return None
-        if node.has_store and not node.is_repairing and node.applied < node.commit:
-            return None  # The snapshot will be compared with all that this server has committed.
-        return head
-
-    def reject(self, now: int, *, is_damaged: bool) -> int:
-        """Discard the received snapshot, and return the delay before the next attempt."""
-        source, head = self.fetch.source, self.fetch.complete
-        if not is_damaged or source is None or head is None:
-            return self.fetch.reject(now)
-        # Only the first damaged snapshot costs no delay, in case every server sends one.
-        delay_us = self.fetch.reject(now) if self.rejected else 0
-        self.fetch.stop()
-        self.rejected, self._asked = head.digest, source
-        self._failures[source] = f"{self._node.name_of(source)} sent a damaged one"
-        self._ask_next(now)
-        return delay_us
-
-    def _next_of(self, servers: Iterable[NodeId]) -> NodeId:
-        # Take turns even across fetches, because one of the servers may never answer.
-        self._asked = min(servers, key=lambda each: (each <= (self._asked or 0), each))
-        return self._asked
-
-    def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
-        """Handle a received snapshot chunk."""
-        problem = self.fetch.on_part(source, part, now)
-        if not problem:
-            if part.head is not None:
-                self._failures.pop(source, None)
-            return
-        names = {server.node: server.name for server in self._servers()}
-        failure = f"{names.get(source) or self._node.name_of(source)} {problem}"
-        if self._log_throttle.allows(str(source), now):
-            self._log(failure, "error")
-        if self.fetch.source is not None:
-            self._failures[source] = failure
-            self._ask_next(now)
-
-    def _ask_next(self, now: int) -> None:
-        """Continue the fetch with the next server that has applied more than this one."""
-        sources = self._running_sources()
-        if sources:
-            self._fetch_from(self._next_of(sources), now + self._timing.retry_us)
-
-    def on_deadline(self, now: int) -> None:
-        self.sender.on_deadline(now)
-        asked = self.fetch.on_deadline(self._above, now)
-        if asked is not None:
-            self._send(*asked, now)
-
 
 def _attempt(copy: Callable[[], SnapshotSource]) -> SnapshotSource | StorageError:
+    """Make a snapshot. A failure becomes the result, so that the receivers learn its reason."""
     try:
         return copy()
     except StorageError as error:

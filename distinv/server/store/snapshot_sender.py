@@ -48,6 +48,7 @@ class SnapshotSender:
         self._requested_at = 0
         self._making = False
         self._made_from = 0
+        """The store's index when the creation of the latest snapshot started."""
         self.wanted = False
         """Whether a snapshot has been requested and its creation has not started yet."""
         self._next_snapshot_at = 0
@@ -65,6 +66,7 @@ class SnapshotSender:
         self.must_check = False
         """Whether the next snapshot must pass this server's own check before it is sent."""
         self._is_checking = False
+        """Whether the snapshot that is being created is also being checked."""
         self.problem = ""
         """The reason why the last snapshot could not be created, for as long as one is wanted."""
 
@@ -81,64 +83,97 @@ class SnapshotSender:
         """Return the response to a chunk request, or None if it is rate-limited.
 
         `base` is the index at which this server's log begins, and `applied` is the store's index.
+        A response without a head tells the receiver that no suitable snapshot exists yet.
         """
         if for_backup:
             base = 0  # A backup needs no later entries.
-        snapshot, chunk_bytes = self._snapshot, self._limits.snapshot_chunk_bytes
-        size = min(pull.size or chunk_bytes, chunk_bytes)
-        continues = snapshot is not None and pull.digest == snapshot.head.digest
-        places = max(self._limits.snapshot_receivers - for_backup, 1)
-        if not self._may_serve(receiver, size, places, now, in_burst=continues and pull.size > 0):
+        if not self._has_place_for(receiver, now, for_backup=for_backup):
+            return None
+        if not self._take_allowance(receiver, pull, now):
             return None
         self._requested_at = now
-        if snapshot is not None and not self._serves(snapshot, pull, base):
-            # Let a transfer finish first, or frequent backups could restart it forever.
-            kept_until = max(self._in_use_until, self._server_needs_until if for_backup else 0)
-            in_use = now < kept_until and snapshot.head.position.index >= base
-            if pull.above < applied and now >= self._next_snapshot_at and not in_use:
-                self._drop()
-            snapshot = None
-        if snapshot is None:
-            self.wanted = self.wanted or (self._snapshot is None and pull.above < applied)
-            will_retry = self._making or now >= self._next_snapshot_at
-            return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
+        snapshot = self._snapshot
+        if snapshot is not None and _suits(snapshot, pull, base):
+            return self._read_chunk(snapshot, pull, now, for_backup=for_backup)
+        if applied > pull.above:  # A new snapshot would suit the receiver.
+            self._want_new_snapshot(base, now, for_backup=for_backup)
+        will_retry = self._making or now >= self._next_snapshot_at
+        return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
+
+    def _read_chunk(
+        self, snapshot: SnapshotSource, pull: SnapshotPull, now: int, *, for_backup: bool
+    ) -> SnapshotPart:
+        """Return the requested chunk, or the first one if the receiver has another snapshot."""
         head = snapshot.head
-        offset = min(pull.offset, head.size_bytes) if continues else 0
+        offset = 0
+        if self._continues_transfer(pull):
+            offset = min(pull.offset, head.size_bytes)
         self._in_use_until = now + self._timing.client_read_us
         if not for_backup:
             self._server_needs_until = now + self._timing.link_idle_us
         try:
-            chunk = snapshot.read(offset, min(size, head.size_bytes - offset))
+            chunk = snapshot.read(offset, min(self._chunk_bytes(pull), head.size_bytes - offset))
         except StorageError as error:
             self._drop()  # Only the copy is unreadable, so the server keeps running.
             self.failed(f"cannot send a snapshot: {error}"[:TEXT_CHARS_MAX], now)
             return SnapshotPart(None, 0, b"", self.problem)
         return SnapshotPart(head, offset, chunk)
 
-    def _may_serve(
-        self, receiver: NodeId, size: int, places: int, now: int, *, in_burst: bool
-    ) -> bool:
-        """Apply the rate limit. With `in_burst`, a whole window of requests may arrive at once."""
+    def _continues_transfer(self, pull: SnapshotPull) -> bool:
+        """Return whether the receiver already has a part of the current snapshot."""
+        return self._snapshot is not None and pull.digest == self._snapshot.head.digest
+
+    def _chunk_bytes(self, pull: SnapshotPull) -> int:
+        """Return the size of the chunk to send. A request without a size gets the largest."""
+        largest = self._limits.snapshot_chunk_bytes
+        if pull.size == 0:
+            return largest
+        return min(pull.size, largest)
+
+    def _want_new_snapshot(self, base: int, now: int, *, for_backup: bool) -> None:
+        """Ask for a new snapshot, unless the current one must be kept for now."""
+        if self._snapshot is not None:
+            if now < self._next_snapshot_at:
+                return
+            # Let a transfer finish first, or frequent backups could restart it forever.
+            kept_until = self._in_use_until
+            if for_backup:
+                kept_until = max(kept_until, self._server_needs_until)
+            is_continued_by_log = self._snapshot.head.position.index >= base
+            if now < kept_until and is_continued_by_log:
+                return
+            self._drop()
+        self.wanted = True
+
+    def _has_place_for(self, receiver: NodeId, now: int, *, for_backup: bool) -> bool:
+        """Forget idle receivers, and return whether this one is within the limit on receivers."""
+        self._busy_until = {peer: until for peer, until in self._busy_until.items() if until > now}
+        if receiver in self._busy_until:
+            return True
+        places = self._limits.snapshot_receivers
+        if for_backup:
+            places -= 1  # The last place is kept for a server, unless it is the only one.
+        return len(self._busy_until) < max(places, 1)
+
+    def _take_allowance(self, receiver: NodeId, pull: SnapshotPull, now: int) -> bool:
+        """Charge a request to the receiver's rate limit. Return False if it comes too early."""
         # The receivers' clocks may run faster than ours.
         pace_us = self._timing.snapshot_pace_us // 2
-        busy = self._busy_until = {each: at for each, at in self._busy_until.items() if at > now}
-        if receiver not in busy and len(busy) >= places:
+        burst_us = 0
+        if pull.size > 0 and self._continues_transfer(pull):
+            # A receiver that names a size uses a window, whose requests may all arrive at once.
+            burst_us = WINDOW_CHUNKS * pace_us
+        free_at = self._busy_until.get(receiver, now)
+        if free_at > now + burst_us:
             return False
-        free_at = busy.get(receiver, now)
-        if free_at > now + (WINDOW_CHUNKS * pace_us if in_burst else 0):
-            return False
-        cost_us = pace_us * size // self._limits.snapshot_chunk_bytes
-        busy[receiver] = free_at + max(cost_us, pace_us // PIECES_PER_CHUNK)
+        cost_us = pace_us * self._chunk_bytes(pull) // self._limits.snapshot_chunk_bytes
+        self._busy_until[receiver] = free_at + max(cost_us, pace_us // PIECES_PER_CHUNK)
         return True
 
     @property
     def receivers(self) -> int:
         """The number of recently served receivers."""
         return len(self._busy_until)
-
-    def _serves(self, snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
-        index = snapshot.head.position.index
-        return index >= base and index > pull.above
 
     def _drop(self) -> None:
         if self._snapshot is not None:
@@ -172,7 +207,9 @@ class SnapshotSender:
         """Return the highest index that may be compacted, or None if there is no limit."""
         if self._making:
             return self._made_from
-        return None if self._snapshot is None else self._snapshot.head.position.index
+        if self._snapshot is None:
+            return None
+        return self._snapshot.head.position.index
 
     def take_work(self, applied: int, now: int) -> Callable[[], SnapshotSource] | None:
         """Return a function that creates a snapshot, or None if no snapshot is due.
@@ -184,13 +221,18 @@ class SnapshotSender:
             return None
         if now < self._next_snapshot_at:
             return None
-        self.wanted, self._making, self._made_from = False, True, applied
+        self.wanted = False
+        self._making = True
+        self._made_from = applied
         self._next_snapshot_at = now + self._timing.snapshot_rest_us
         self._is_checking = self.must_check
         return self._make()
 
     def made(self, snapshot: SnapshotSource, now: int) -> None:
-        self._making, self.wanted, self.problem = False, False, ""
+        """Begin to serve a finished snapshot, and remember whether this server has checked it."""
+        self._making = False
+        self.wanted = False
+        self.problem = ""
         self._snapshot = snapshot
         if self._is_checking:
             self.must_check = False
@@ -198,14 +240,18 @@ class SnapshotSender:
         else:
             self._unchecked_digest = snapshot.head.digest
         self._requested_at = now
-        self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
+        self._in_use_until = now + self._timing.client_read_us
+        self._server_needs_until = 0
 
     def failed(self, problem: str = "", now: int = 0) -> None:
         """Record a failure, and report it to receivers until the next attempt is due."""
         self._next_snapshot_at = max(self._next_snapshot_at, now + self._timing.snapshot_rest_us)
-        self._making, self.wanted, self.problem = False, False, problem
+        self._making = False
+        self.wanted = False
+        self.problem = problem
 
     def deadline(self) -> int | None:
+        """Return when the snapshot or the problem is discarded, unless another request arrives."""
         if self._snapshot is None and not self.problem:
             return None
         return self._requested_at + self._timing.link_idle_us
@@ -216,3 +262,9 @@ class SnapshotSender:
         if due is not None and now >= due:
             self._drop()
             self.problem = ""
+
+
+def _suits(snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
+    """Return whether a snapshot is new enough for the receiver, and the log continues it."""
+    index = snapshot.head.position.index
+    return index > pull.above and index >= base
