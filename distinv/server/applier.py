@@ -17,6 +17,8 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
@@ -27,7 +29,7 @@ from distinv.server.clients.watchers import Watchers
 from distinv.server.context import Context
 from distinv.server.log.cluster_settings import follow_limits
 from distinv.server.store.comparison import Comparison
-from distinv.server.store.machine import Machine
+from distinv.server.store.machine import CommandResult, Machine
 from distinv.storage.api import BaseRecord
 from distinv.wire.messages import SAMPLES_MAX
 
@@ -52,10 +54,12 @@ class Applier:
         self._maintenance = control.maintenance
         self._watchers = watchers
         self._is_validated = context.node.owns_log
+        """Whether a leader has checked every command. Anyone could append to a shared log."""
         self.comparison = Comparison()
         self.alone_with: int | None = None
         """Number of other servers if none of them can apply the log, and otherwise None."""
         self.is_paused = False
+        """Whether a repair forbids applying entries for now."""
         self.commit = context.node.applied
         """Index of the last entry that can be applied (committed and locally durable)."""
         self.waiting = False
@@ -69,6 +73,7 @@ class Applier:
         follow_limits(context)
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
+        """Record that more entries can be applied. The driver decides when they are."""
         self.commit = max(self.commit, effect.index)
         self.waiting = self._context.machine.position.index < self.commit and not self.is_paused
 
@@ -77,78 +82,134 @@ class Applier:
         self.is_paused = not self._context.node.has_store or self._maintenance.is_purging()
         self.waiting = self._context.machine.position.index < self.commit and not self.is_paused
 
-    def _is_only_copy(self, entry: Entry) -> bool:
-        """Return whether the entry is new, and no other server can apply it."""
-        node = self._context.node
-        is_sole_voter = len(node.voters) == 1 and not node.withdrawn
-        return (
-            is_sole_voter
-            and isinstance(node.role, Leader)
-            and entry.ballot == node.role.ballot
-            and len(node.role.followers) == self.alone_with
-        )
-
     def defers(self, now: int) -> bool:
         """Return whether the driver should leave committed entries unapplied in this turn."""
-        node, client_handler = self._context.node, self._client_handler
-        return (
-            self.has_readers_until <= now < self.defer_until
-            and type(node.role) is Follower
-            and node.leader is not None
-            and not (
-                client_handler.pending
-                or client_handler.reads.linearizable
-                or client_handler.reads.behind
-            )
-            and not (self._watchers.waiting or self._control.commits.waiting)
-            and node.log.bytes_after(node.applied) < _DEFERRED_BYTES
-        )
+        if now >= self.defer_until:
+            return False  # Invariant 3.
+        if now < self.has_readers_until:
+            return False  # The next query would see an older state, or have to wait.
+        # Invariant 2: only a follower defers, and only while nothing waits for its store.
+        node = self._context.node
+        if type(node.role) is not Follower or node.leader is None:
+            return False
+        client_handler = self._client_handler
+        if client_handler.pending:
+            return False
+        if client_handler.reads.linearizable or client_handler.reads.behind:
+            return False
+        if self._watchers.waiting or self._control.commits.waiting:
+            return False
+        return node.log.bytes_after(node.applied) < _DEFERRED_BYTES  # Invariant 4.
 
     def apply_next(self, now: int, most: int) -> int:
-        """Apply a batch of at most `most` entries, and return their number."""
-        context, machine = self._context, self._context.machine
-        client_handler, control = self._client_handler, self._control
-        pending, before = client_handler.pending > 0, machine.position.index
-        has_waiters = pending or client_handler.in_log or control.admin.pending_revocations
-        last = before + (1 if has_waiters or not context.node.has_client_data else most)
-        settings, chosen = machine.cluster_settings, machine.chosen_limits
-        rejections, interval_us = machine.damage_rejections, context.timing.compare_us
-        interval, index, size = machine.time_us // interval_us, before, 0
-        while True:
-            index += 1
-            entry = context.node.log.body(index) or context.read_log(index, index, 1)[0]
-            is_only_copy = self.alone_with is not None and self._is_only_copy(entry)
-            applied = machine.apply(
-                entry,
-                build_results=pending,
-                reject_damaged=is_only_copy,
-                validated=self._is_validated,
-            )
-            size += len(entry.payload)
-            if entry.time_us:
-                is_sampled = entry.time_us // interval_us != interval
-            else:
-                is_sampled = index % _ENTRIES_PER_SAMPLE == 0
-            is_full = index >= last or index >= self.commit or size >= _BATCH_BYTES
-            if is_full or is_sampled or is_only_copy or not machine.was_routine:
-                break
-        if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
+        """Apply a batch of at most `most` entries, act on what they changed, and count them."""
+        context = self._context
+        machine = context.machine
+        client_handler = self._client_handler
+        control = self._control
+        index_before = machine.position.index
+        settings_before = machine.cluster_settings
+        limits_before = machine.chosen_limits
+        rejections_before = machine.damage_rejections
+
+        has_waiting_clients = client_handler.pending > 0
+        if has_waiting_clients or client_handler.in_log or control.admin.pending_revocations:
+            most = 1  # Invariant 5: a batch returns only the results of its last entry.
+        elif not context.node.has_client_data:
+            most = 1  # Invariant 5: the node must learn at once of the first client data.
+        last_entry, results, is_sample_due = self._apply_batch(
+            index_before + 1, index_before + most, has_waiting_clients
+        )
+
+        settings_changed = machine.cluster_settings is not settings_before
+        if settings_changed or machine.chosen_limits is not limits_before:
             follow_limits(context)
-        if machine.damage_rejections != rejections:
-            self._maintenance.purge(index)
+        if machine.damage_rejections != rejections_before:
+            # Invariant 6 in `repair.py`: a repaired store would not reject the command on replay.
+            self._maintenance.purge(last_entry.index)
             self.is_paused = True
         if machine.dropped_keys is not control.keys.dropped:
             control.keys.enforce(machine.dropped_keys)
         if machine.plugins is not control.plugins.chosen:
-            if machine.plugins != control.plugins.chosen:
-                control.switches.on_applied()
-            control.plugins.follow(machine.plugins, now)
-        if pending or client_handler.in_log:
-            client_handler.on_applied(applied)
+            self._switch_plugins(now)
+
+        if has_waiting_clients or client_handler.in_log:
+            client_handler.on_applied(results)
+        self._announce_progress(last_entry.index, now)
+        if is_sample_due:
+            self._sample(last_entry)
+        return last_entry.index - index_before
+
+    def _apply_batch(
+        self, first: int, last: int, build_results: bool
+    ) -> tuple[Entry, Sequence[CommandResult], bool]:
+        """Apply the entries from index `first` to `last`, or fewer if the batch must end earlier.
+
+        Return the last applied entry, its results, and whether the state must be sampled after it.
+        """
+        context = self._context
+        machine = context.machine
+        interval_us = context.timing.compare_us
+        interval_before = machine.time_us // interval_us
+        index = first
+        size_bytes = 0
+        while True:
+            entry = context.node.log.body(index)
+            if entry is None:
+                entry = context.read_log(index, index, 1)[0]
+            is_only_copy = self.alone_with is not None and self._is_only_copy(entry)
+            results = machine.apply(
+                entry,
+                build_results=build_results,
+                reject_damaged=is_only_copy,
+                validated=self._is_validated,
+            )
+            size_bytes += len(entry.payload)
+            if entry.time_us:
+                is_sample_due = entry.time_us // interval_us != interval_before
+            else:
+                is_sample_due = index % _ENTRIES_PER_SAMPLE == 0
+            if index >= last or index >= self.commit or size_bytes >= _BATCH_BYTES:
+                break
+            if is_sample_due or is_only_copy or not machine.was_routine:
+                break  # Invariant 5: the server may have to sample, purge or follow a setting.
+            index += 1
+        return entry, results, is_sample_due
+
+    def _is_only_copy(self, entry: Entry) -> bool:
+        """Return whether the entry is new, and no other server can apply it.
+
+        Only then may its commands be rejected for damage (invariant 6 in `repair.py`).
+        """
+        node = self._context.node
+        leader = node.role
+        if len(node.voters) != 1 or node.withdrawn or not isinstance(leader, Leader):
+            return False
+        if entry.ballot != leader.ballot:
+            return False  # A client may have received this entry's results before a restart.
+        # A follower that has appeared since the last review may be able to apply the entry.
+        return len(leader.followers) == self.alone_with
+
+    def _switch_plugins(self, now: int) -> None:
+        """Run the plugins that the log selects, and confirm the switch that selected them."""
+        control = self._control
+        plugins = self._context.machine.plugins
+        if plugins != control.plugins.chosen:  # Reloading the store makes an equal object.
+            control.switches.on_applied()
+        control.plugins.follow(plugins, now)
+
+    def _announce_progress(self, index: int, now: int) -> None:
+        """Record that the store has reached `index`, and wake its waiters (invariant 1)."""
+        context = self._context
+        machine = context.machine
+        control = self._control
         if control.admin.pending_revocations:
             control.admin.on_applied()
         self.waiting = index < self.commit and not self.is_paused
-        self.defer_until = 0 if self.waiting else now + context.timing.heartbeat_us
+        if self.waiting:
+            self.defer_until = 0  # A backlog that has been started is finished without delay.
+        else:
+            self.defer_until = now + context.timing.heartbeat_us  # Invariant 3.
         if not context.node.has_client_data and machine.has_client_data:
             context.node.mark_used()
         context.step(events.EntryApplied(index), now)
@@ -158,11 +219,16 @@ class Applier:
             control.commits.on_applied()
         if machine.checkpoint_due:
             self._maintenance.has_work = True
-        if client_handler.reads.linearizable or client_handler.reads.behind:
-            client_handler.reads.serve()
-        if is_sampled and context.node.log.last_time_us - entry.time_us < SAMPLES_MAX * interval_us:
-            self.comparison.sample(machine)
-        return index - before
+        reads = self._client_handler.reads
+        if reads.linearizable or reads.behind:
+            reads.serve()
+
+    def _sample(self, entry: Entry) -> None:
+        """Sample the state after `entry`, unless later samples in the log would displace it."""
+        context = self._context
+        age_us = context.node.log.last_time_us - entry.time_us
+        if age_us < SAMPLES_MAX * context.timing.compare_us:
+            self.comparison.sample(context.machine)
 
     def use(self, machine: Machine) -> None:
         """Switch to another machine, and forget everything that came from the old one."""
@@ -184,15 +250,18 @@ class Applier:
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Switch to `machine`, which was opened on a received snapshot."""
         index = head.position.index
-        self._context.machine, self.commit = machine, max(self.commit, index)
+        self._context.machine = machine
+        self.commit = max(self.commit, index)
         self._control.keys.enforce(machine.dropped_keys)
         follow_limits(self._context)
-        base = BaseRecord(
-            head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
-        )
         if index > self._context.node.commit:
+            # The snapshot is ahead of the log, which therefore restarts at the snapshot.
+            base = BaseRecord(
+                head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
+            )
             self._context.step(events.Installed(base, machine.has_client_data), now)
         else:
+            # A repair keeps the log, and applies its later entries again.
             self._context.step(events.EntryApplied(index), now)
         self._control.plugins.follow(machine.plugins, now)
         self.use(machine)
