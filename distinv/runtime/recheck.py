@@ -1,12 +1,22 @@
-"""Clear the mark of a store that only seemed damaged.
+"""Background checks of the files that a running server is in doubt about.
 
-SQLite reports a read error as damage, so a passing fault of a disk marks an intact store. Normally
-another server then replaces it. If none can, as when the servers share that disk, the server checks
-its own store in full, and opens it again if it passes.
+Each check is a task of the server loop, and reads its files in a worker thread:
+
+- A store from an older release has no checksums, so it may have damage that nothing has noticed.
+- A store or journal may only have seemed damaged. SQLite reports a read error as damage, so a
+  passing fault of a disk marks an intact store. Normally another server then replaces it. If none
+  can, as when the servers share that disk, the server checks its own file in full, and opens it
+  again if it passes.
+- The archive of a lost journal may hold commands that the cluster lacks (`lost_archives.py`).
 """
 
 from __future__ import annotations
 
+from functools import partial
+from typing import Protocol
+
+from distinv._util import clock
+from distinv.config import SECOND
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import problems
@@ -14,11 +24,144 @@ from distinv.inventory.database.contents import Database
 from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy
+from distinv.runtime.journal_repair import can_repair_journal
+from distinv.runtime.lost_archives import read_archives
+from distinv.runtime.resources import Plan
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.runtime.workers import Workers
 from distinv.server.engine import Engine
+from distinv.server.store.snapshot_sender import SnapshotSource
+
+_PAUSE_MAX_US = 3_600 * SECOND
+"""Longest pause between two checks of a damaged file."""
 
 
-def is_intact(snapshots: FileSnapshots) -> bool:
+class RecheckHost(Protocol):
+    """The services that the checks need from the server's driver."""
+
+    engine: Engine
+    """The current engine. It may be replaced whenever a check awaits."""
+    stopping: bool
+
+    @property
+    def renewing(self) -> bool:
+        """Whether the engine is being replaced."""
+        ...
+
+    def wake(self) -> None: ...
+    async def sleep(self, duration_us: int) -> None: ...
+    async def copy_store(self) -> SnapshotSource:
+        """Take a snapshot of the store, and verify it. Damage is also reported to the repair."""
+        ...
+
+    async def reopen_data(self) -> None:
+        """Open the data directory again with a new engine, as a restart would."""
+        ...
+
+
+class Rechecks:
+    """The checks of one server. The driver runs each public method as a task."""
+
+    def __init__(self, host: RecheckHost, workers: Workers, plan: Plan) -> None:
+        self._host = host
+        self._workers = workers
+        self._plan = plan
+        self._timing = plan.config.timing
+
+    async def verify_older_store(self) -> None:
+        """Verify a store whose rows lack checksums, because new checksums would hide its damage.
+
+        Invariant: the rows get no checksums until a verification has passed. A restart therefore
+        finds the same damage again.
+        """
+        host = self._host
+        machine = host.engine.machine
+        if not isinstance(machine, StateMachine) or not machine.seq or machine.has_checksums:
+            return
+        machine.awaits_verification = True
+        while machine.awaits_verification:
+            if machine is not host.engine.machine or host.renewing:
+                return  # The store has been replaced, or is about to be.
+            try:
+                verified_copy = await host.copy_store()
+                verified_copy.close()
+                machine.awaits_verification = False
+            except StoreDamaged:
+                return  # The repair reports the damage.
+            except StorageError as error:
+                problem = f"cannot verify the store, so it gets no checksums yet: {error}"
+                self._plan.observer_group.log(problem, "warning")
+                await host.sleep(self._timing.snapshot_rest_ceiling_us)
+
+    async def recheck_damage(self, snapshots: FileSnapshots) -> None:
+        """Check files that nobody can replace. The pauses grow, in case the damage is real."""
+        host = self._host
+        pause_us = self._timing.snapshot_rest_us
+        while True:
+            if not self._needs_recheck():
+                pause_us = self._timing.snapshot_rest_us
+                await host.sleep(self._timing.compare_us)
+                continue
+            await host.sleep(pause_us)
+            pause_us = min(2 * pause_us, _PAUSE_MAX_US)
+            if not self._needs_recheck():
+                continue  # Another server has helped during the pause.
+            if self._has_lost_journal():
+                await self._recheck_journal()
+            else:
+                await self._recheck_store(snapshots)
+
+    def _needs_recheck(self) -> bool:
+        """Return whether the server has a damaged store or journal that is not being replaced."""
+        host = self._host
+        if host.renewing or host.stopping:
+            return False
+        return host.engine.repair.needs_recheck or self._has_lost_journal()
+
+    def _has_lost_journal(self) -> bool:
+        """Return whether the server could not read its journal, and is waiting to rejoin."""
+        return self._host.engine.peers.rejoining is not None
+
+    async def _recheck_store(self, snapshots: FileSnapshots) -> None:
+        """Open the store again if it passes a full check."""
+        host = self._host
+        if not await self._workers.run(lambda: _is_intact(snapshots), abandon=True):
+            return
+        await self._workers.finish_jobs(host.engine)
+        if self._needs_recheck():  # A repair may have begun during the check.
+            _reopen(host.engine, snapshots, clock.monotonic_us())
+            host.wake()
+
+    async def _recheck_journal(self) -> None:
+        """Start over on the same data if the journal has become readable."""
+        plan = self._plan
+        # This is a job because it opens the store, which must not be archived meanwhile.
+        can_repair = await self._workers.run_as_job(
+            lambda: can_repair_journal(plan.data_dir, plan.config.limits)
+        )
+        if can_repair and self._needs_recheck():
+            plan.observer_group.log("the journal can be read again; check the disk", "warning")
+            await self._host.reopen_data()
+
+    async def compare_archives(self) -> None:
+        """Check that the cluster has the commands in the archives of lost journals."""
+        host = self._host
+        engine = host.engine
+        pending = await self._workers.run(partial(read_archives, self._plan.data_dir))
+        while pending:
+            await host.sleep(self._timing.compare_us)
+            if engine is not host.engine or host.renewing:
+                return  # The next engine starts its own comparison.
+            is_contained = pending[0].is_contained_in(engine)
+            if is_contained is None:
+                continue  # The store has not caught up with the archive yet, or is suspect.
+            archive = pending.pop(0)
+            await self._workers.run_as_job(partial(archive.settle, is_contained))
+            if not is_contained:
+                engine.context.log(f"this server {engine.maintenance.contradiction()}", "error")
+
+
+def _is_intact(snapshots: FileSnapshots) -> bool:
     """Return whether the server's store passes all checks of `verify`. Call this in a thread."""
 
     def passes(database: Database) -> bool:
@@ -32,14 +175,14 @@ def is_intact(snapshots: FileSnapshots) -> bool:
         return False
 
 
-def reopen(engine: Engine, snapshots: FileSnapshots, now: int) -> None:
+def _reopen(engine: Engine, snapshots: FileSnapshots, now: int) -> None:
     """Open the store again, as a restart would. No background job may be running."""
     engine.repair.give_up_store()
     try:
         snapshots.check_not_outvoted()
         machine = StateMachine(str(snapshots.data_dir / STORE_FILE), engine.context.limits)
     except StoreDamaged:
-        return
+        return  # The store stays lost, and will be checked again.
     position = machine.position
     if position.index <= engine.applier.commit and engine.node.log.holds(position):
         engine.repair.on_reopened(machine, now)

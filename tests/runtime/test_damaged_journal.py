@@ -17,6 +17,7 @@ from distinv.runtime import driver, kept_stores
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
+from distinv.runtime.workers import Workers
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.storage.format import SECTOR_BYTES
 from distinv.testing.cluster import quick
@@ -223,7 +224,7 @@ async def test_data_is_not_archived_while_the_journal_is_being_read_again(tmp_pa
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
     await make_history(cluster)
     damage(directory, "last write")
-    run_blocking, is_reading, may_finish = driver.Driver._run_blocking, anyio.Event(), anyio.Event()
+    run_blocking, is_reading, may_finish = Workers.run, anyio.Event(), anyio.Event()
 
     async def run_slowly(self, work, **options):
         if "_recheck_journal" in getattr(work, "__qualname__", ""):
@@ -231,7 +232,7 @@ async def test_data_is_not_archived_while_the_journal_is_being_read_again(tmp_pa
             await may_finish.wait()
         return await run_blocking(self, work, **options)
 
-    monkeypatch.setattr(driver.Driver, "_run_blocking", run_slowly)
+    monkeypatch.setattr(Workers, "run", run_slowly)
     async with cluster.server(0) as victim:
         await is_reading.wait()
         async with cluster.server(1) as second, cluster.server(2):
