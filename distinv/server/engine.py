@@ -25,6 +25,7 @@ from distinv._util.throttle import Throttle
 from distinv.core import events
 from distinv.core.leader import Leader
 from distinv.core.node import Node
+from distinv.core.protocols import Holdout
 from distinv.core.sequencer import Startup
 from distinv.entry import ClusterId, NodeId, SnapshotHead
 from distinv.errors import BadDatagram, StoreDamaged
@@ -101,7 +102,8 @@ class Engine:
         self._log_throttle = Throttle(timing.notice_us, 1)
         """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
-        context.step, context.update_leadership_view = self._step, self._update_leadership_view
+        context.step = self._step
+        context.update_leadership_view = self._update_leadership_view
         context.view = LeadershipView(False, False, False, None, None)
         self.multicaster = Multicaster(context, self._on_multicast_failed)
         self.node = context.node = node = backend.make_node(_startup_of(context, start))
@@ -112,7 +114,9 @@ class Engine:
         self.client_handler = client_handler = backend.client_handler(context)
         self._watchers = Watchers(timing, context.limits)
         self.maintenance = Maintenance(context, self.servers)
-        self._ticked_due_us = self._tick_retry_at = 0
+        self._ticked_due_us = 0
+        """The expiry for which the last tick was appended."""
+        self._tick_retry_at = 0
         self.leaving = Leaving(node, timing)
         self.peers = backend.peers(context, client_handler, start.remembered, now)
         self._announcer = self.peers.announcer
@@ -125,7 +129,8 @@ class Engine:
         self._connect_components()
         self.plugins.follow(context.machine.plugins, now)
         if start.damage:
-            node.has_store, self.repair.damage = False, start.damage
+            node.has_store = False
+            self.repair.damage = start.damage
             self.repair.review(now)
         if start.lost_journal is not None:
             self.peers.rejoining = Rejoining(context, start.lost_journal, now)
@@ -237,29 +242,27 @@ class Engine:
 
     def deadline(self) -> int:
         """Return the time at which `on_deadline` is next due. There is always a deadline."""
-        first = min(self._announcer.announce_at, max(self.repair.due_at, self.node.now))
-        if (due := self.node.deadline()) is not None and due < first:
-            first = due
-        if (due := self.endpoint.deadline()) is not None and due < first:
-            first = due
-        multicaster, fetch = self.multicaster, self.maintenance.fetch
-        leaving, watchers = self.leaving, self._watchers
-        if (
-            multicaster.strategy is not None
-            and (due := multicaster.deadline()) is not None
-            and due < first
-        ):
-            first = due
-        if fetch.source is not None and (due := fetch.deadline()) is not None and due < first:
-            first = due
-        if leaving.next_check_at is not None and leaving.next_check_at < first:
-            first = leaving.next_check_at
-        if self.node.serving and (due := self._tick_at()) is not None and due < first:
-            first = due
-        if watchers.waiting and (due := watchers.deadline()) is not None and due < first:
-            first = due
-        if self.applier.waiting and self.applier.defer_until < first:
-            first = self.applier.defer_until
+        node = self.node
+        first = self.repair.due_at
+        if first < node.now:
+            first = node.now
+        deadlines = [self._announcer.announce_at, node.deadline(), self.endpoint.deadline()]
+        # This runs in every turn, so the components that are usually idle are not even asked.
+        if self.multicaster.strategy is not None:
+            deadlines.append(self.multicaster.deadline())
+        if self.maintenance.fetch.source is not None:
+            deadlines.append(self.maintenance.fetch.deadline())
+        if self.leaving.next_check_at is not None:
+            deadlines.append(self.leaving.next_check_at)
+        if node.serving:
+            deadlines.append(self._tick_at())
+        if self._watchers.waiting:
+            deadlines.append(self._watchers.deadline())
+        if self.applier.waiting:
+            deadlines.append(self.applier.defer_until)
+        for due in deadlines:
+            if due is not None and due < first:
+                first = due
         return first
 
     def _tick_at(self) -> int | None:
@@ -268,16 +271,28 @@ class Engine:
         Expiry happens when an entry is applied, based on that entry's timestamp. With ticks, an
         idle cluster's reservations expire on time, at the same log position on every server.
         """
-        node, due_us = self.node, self.context.machine.due_us
+        node = self.node
+        due_us = self.context.machine.due_us
         if due_us is None:
             return None
         if node.log.last_time_us >= due_us and node.applied < node.log.last_index:
             return None  # An entry with a late enough timestamp is already waiting to be applied.
-        at = min(due_us - node.clocks.own_offset_us, node.log_time.when(due_us))
-        # A tick has no effect if the leader distrusts its clock or cannot append entries.
-        return max(self._tick_retry_at, at) if due_us == self._ticked_due_us else at
+        tick_at = min(due_us - node.clocks.own_offset_us, node.log_time.when(due_us))
+        if due_us == self._ticked_due_us:
+            # The last tick had no effect: the leader distrusts its clock or cannot append entries.
+            return max(self._tick_retry_at, tick_at)
+        return tick_at
+
+    def _tick_if_due(self, now: int) -> None:
+        """Append an empty entry if an expiry is waiting for log time to advance."""
+        tick_at = self._tick_at()
+        if tick_at is not None and tick_at <= now:
+            self._ticked_due_us = self.machine.due_us or 0
+            self._tick_retry_at = now + self.context.timing.retry_us
+            self._step(events.Tick(self._ticked_due_us), now)
 
     def on_deadline(self, now: int) -> None:
+        """Run the timers of all components. Each component checks whether its own are due."""
         if self.node.is_due(now):
             self._step(events.TimeReached(), now)
         due = self.endpoint.deadline()
@@ -291,10 +306,8 @@ class Engine:
             self.peers.rejoining.on_deadline(now)
         if self.control.switches.asking:
             self.control.switches.decide(now)
-        if self.node.serving and (due := self._tick_at()) is not None and due <= now:
-            self._ticked_due_us = self.machine.due_us or 0
-            self._tick_retry_at = now + self.context.timing.retry_us
-            self._step(events.Tick(self._ticked_due_us), now)
+        if self.node.serving:
+            self._tick_if_due(now)
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
             # A stalled server cannot see new changes. It sends no reply, so that watchers try
@@ -308,55 +321,84 @@ class Engine:
 
     def end_turn(self, now: int) -> Turn:
         """Batch the submitted commands, and return the turn's write, datagrams and other output."""
-        client_handler, endpoint, send = self.client_handler, self.endpoint, self.context.send
-        repair, maintenance = self.repair, self.maintenance
+        client_handler = self.client_handler
+        maintenance = self.maintenance
+        repair = self.repair
+        # The review comes first, so that a server that must withdraw submits nothing more.
         if repair.is_due(now):
             repair.review(now)
         if client_handler.submitted or client_handler.wants_settings:
-            needed = client_handler.wants_settings
-            commands = client_handler.take_submissions()
-            if self._proposer.settled_in != self.node.leader_ballot:
-                commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
-            self._step(events.Submit(commands), now)
+            self._submit_commands(now)
         if client_handler.reads.unsubmitted:
-            for request_id in client_handler.reads.take_request_ids():
-                self._step(events.Read(request_id), now)
+            self._submit_reads(now)
+
         write = None
         self._view_is_current = False
         self.multicaster.failed_in_turn = False
         for effect in self.node.step(_END_TURN, now):
-            if isinstance(effect, events.Write):
+            if type(effect) is events.Write:
                 write = effect
             else:
                 self._handlers[type(effect)](effect, now)
+
         if self._announcer.server_list.is_changed:
             self._announcer.server_list.push(now)
+        # No client gets a response during a purge (invariant 6 in `store/repair.py`).
         if client_handler.outbox and not maintenance.purge_index:
             self._respond(self._announcer.histories.marked(client_handler.take_messages()), now)
         if self._admin.outbox:
-            for client, message in self._admin.take_messages():
-                send(client, message, now)
-        if endpoint.events:
+            self._respond_to_admins(now)
+        if self.endpoint.events:  # Sending can reset a link.
             self._router.process_link_events(now)
-        jobs: list[BackgroundJob] = []
-        if not self.installing_snapshot:
-            if client_handler.jobs.waiting:
-                jobs += map(repair.watched, client_handler.jobs.take(self._start_job))
-            if maintenance.has_work or now >= maintenance.next_check_at:
-                jobs += map(repair.watched, maintenance.take_jobs(self.machine, now))
-        received = maintenance.fetch.complete and maintenance.received()
+
+        jobs = self._take_jobs(now)
+        snapshot = None
+        if maintenance.fetch.complete is not None:
+            snapshot = maintenance.received()
         self._had_effects = False
         if jobs and not self.machine.is_usable:
             repair.review(now)  # Preparing a job has flushed the store, and met damage.
-        probes, lines = self._effects.probes, self.context.lines
-        turn = Turn(write, endpoint.flush(now), probes[:], lines[:], jobs, received)
+        probes = self._effects.probes
+        lines = self.context.lines
+        turn = Turn(write, self.endpoint.flush(now), probes[:], lines[:], jobs, snapshot)
         del probes[:], lines[:]
         return turn
 
+    def _submit_commands(self, now: int) -> None:
+        """Give the node this turn's commands as one batch, after any new cluster settings."""
+        needed = self.client_handler.wants_settings
+        commands = self.client_handler.take_submissions()
+        if self._proposer.settled_in != self.node.leader_ballot:
+            commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
+        self._step(events.Submit(commands), now)
+
+    def _submit_reads(self, now: int) -> None:
+        """Ask the node for the index at which this turn's linearizable reads may be served."""
+        for request_id in self.client_handler.reads.take_request_ids():
+            self._step(events.Read(request_id), now)
+
+    def _take_jobs(self, now: int) -> list[BackgroundJob]:
+        """Return the background jobs to start now, with the repair watching them for damage."""
+        jobs: list[BackgroundJob] = []
+        if self.installing_snapshot:
+            return jobs  # The driver is waiting for the last job to leave the store's file.
+        queries = self.client_handler.jobs
+        if queries.waiting:
+            jobs += map(self.repair.watched, queries.take(self._start_job))
+        maintenance = self.maintenance
+        if maintenance.has_work or now >= maintenance.next_check_at:
+            jobs += map(self.repair.watched, maintenance.take_jobs(self.machine, now))
+        return jobs
+
+    def _respond_to_admins(self, now: int) -> None:
+        for client, message in self._admin.take_messages():
+            self.context.send(client, message, now)
+
     def _respond(self, responses: list[tuple[NodeId, Any]], now: int) -> None:
         """Send the client handler's messages, with consecutive replies to a client as bundles."""
-        context, endpoint = self.context, self.endpoint
-        for (client, kind), run in groupby(responses, lambda each: (each[0], type(each[1]))):
+        context = self.context
+        endpoint = self.endpoint
+        for (client, kind), run in groupby(responses, _client_and_type):
             protocol = endpoint.protocol_of(client)
             if kind is messages.Reply and protocol >= Since.BUNDLES:
                 replies = tuple([reply for _, reply in run])
@@ -368,25 +410,26 @@ class Engine:
                 for _, message in run:
                     context.send(client, for_protocol(protocol, message, context.machine), now)
 
-    def _start_job(self, kind: bytes) -> Callable[[], Any]:
-        return self.machine.slow_query_reader(kind) if kind else self.machine.digest_reader()
+    def _start_job(self, query: bytes) -> Callable[[], Any]:
+        """Return the function that answers a slow query. An empty query asks for the digest."""
+        if not query:
+            return self.machine.digest_reader()
+        return self.machine.slow_query_reader(query)
 
     @property
     def has_output(self) -> bool:
         """Whether `end_turn` has anything to send or write apart from link maintenance."""
-        client_handler, role = self.client_handler, self.node.role
-        return (
-            self._had_effects
-            or bool(self.node.durability.records)
-            or bool(
-                client_handler.submitted
-                or client_handler.outbox
-                or client_handler.reads.unsubmitted
-            )
-            or (isinstance(role, Leader) and role.queued)
-            or self.maintenance.has_work
-            or bool(self._admin.outbox)
-        )
+        if self._had_effects or self.node.durability.records:
+            return True
+        client_handler = self.client_handler
+        if client_handler.submitted or client_handler.outbox or client_handler.reads.unsubmitted:
+            return True
+        role = self.node.role
+        if isinstance(role, Leader) and role.queued:
+            return True
+        if self._admin.outbox:
+            return True
+        return self.maintenance.has_work
 
     # --- the store ----------------------------------------------------------------------------
 
@@ -408,6 +451,7 @@ class Engine:
             return 1
 
     def flush(self, now: int) -> None:
+        """Commit the store's transaction. Damage starts a repair at once."""
         try:
             self.machine.flush()
         except StoreDamaged as damage:
@@ -416,9 +460,13 @@ class Engine:
 
     def wants(self, head: SnapshotHead) -> bool:
         """Return whether a received snapshot is still needed."""
-        node, position = self.node, head.position
-        continues = position.index <= self.applier.commit and node.log.holds(position)
-        return position.index > node.commit or (continues and bool(self.repair.damage))
+        position = head.position
+        if position.index > self.node.commit:
+            return True
+        if not self.repair.damage:
+            return False  # The server has caught up from the log in the meantime.
+        # A repair can use an earlier snapshot, provided that the committed log continues it.
+        return position.index <= self.applier.commit and self.node.log.holds(position)
 
     def installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Report that the snapshot has replaced the store, and that `machine` is open on it."""
@@ -454,7 +502,9 @@ class Engine:
             return Outdated(self.self_id, self.cluster_id)
         if node.log.dissolved is None and self.peers.dissolving.reported is None:
             return None
-        return self.peers.dissolving.verdict(self.machine, now) if node.has_store else None
+        if not node.has_store:
+            return None  # Only the store can show that a dissolution would discard no data.
+        return self.peers.dissolving.verdict(self.machine, now)
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
         """Return all known servers of the cluster, including this server."""
@@ -484,53 +534,81 @@ class Engine:
             return
         self._view_is_current = True
         node = self.node
-        leader = node.leader if node.bootstrap is None and not node.withdrawn else None
-        address = None
+        leader = node.leader
+        if node.bootstrap is not None or node.withdrawn:
+            leader = None  # This server's clients must look for another server.
+        leader_address = None
         if leader is not None and leader != self.self_id:
-            address = without_zone(self.endpoint.address_of(leader))
-        protocol, recorded = node.cluster_protocol, self.machine.cluster_settings.protocol
-        settled = max(protocol, recorded) >= node.protocol
-        discovering = Since.CLUSTER_SETTINGS <= recorded < protocol and not node.may_change_settings
+            leader_address = without_zone(self.endpoint.address_of(leader))
+        # A withdrawn server knows of no problem with the cluster, so it reports none.
+        has_quorum = leader is not None or node.withdrawn or node.hears_quorum()
+
+        protocol = node.cluster_protocol
+        recorded = self.context.machine.cluster_settings.protocol
+        holdouts: tuple[Holdout, ...] = ()
+        if protocol < node.protocol and recorded < node.protocol:
+            holdouts = node.holdouts()
+        is_upgrade_possible = Since.CLUSTER_SETTINGS <= recorded < protocol
+        is_discovering = is_upgrade_possible and not node.may_change_settings
+        if is_discovering:
+            protocol = recorded  # A server that is still undiscovered may be older.
+
+        is_transferring = getattr(node.role, "transferring", False)
+        is_dissolving = node.log.dissolved is not None
         self.context.view = LeadershipView(
             node.serving,
-            getattr(node.role, "transferring", False),
-            leader is not None or node.withdrawn or node.hears_quorum(),
+            is_transferring,
+            has_quorum,
             leader,
-            address,
-            node.log.dissolved is not None,
-            recorded if discovering else protocol,
-            () if settled else node.holdouts(),
-            discovering,
+            leader_address,
+            is_dissolving,
+            protocol,
+            holdouts,
+            is_discovering,
         )
 
     def _step(self, event: events.Event, now: int) -> None:
+        """Pass an event to the node, and execute the resulting effects."""
         self._view_is_current = False
         effects = self.node.step(event, now)
-        if effects:
-            # A lone `Committed` effect concerns only the applier and produces no output.
-            self._had_effects = (
-                self._had_effects or len(effects) > 1 or type(effects[0]) is not events.Committed
-            )
-            for effect in effects:
-                self._handlers[type(effect)](effect, now)
+        if not effects:
+            return
+        # A lone `Committed` effect concerns only the applier and produces no output.
+        if type(effects[0]) is not events.Committed or len(effects) > 1:
+            self._had_effects = True
+        for effect in effects:
+            self._handlers[type(effect)](effect, now)
 
 
 _END_TURN = events.EndTurn()
 
 
+def _client_and_type(response: tuple[NodeId, Any]) -> tuple[NodeId, type]:
+    client, message = response
+    return client, type(message)
+
+
 def _startup_of(context: Context, start: Start) -> Startup:
-    base = start.recovered.base
+    """Return the state from which the node starts."""
+    applied = context.machine.position.index
+    has_client_data = context.machine.has_client_data
+    if start.damage:
+        # The machine is an empty stand-in. The lost store held all that the log has compacted,
+        # and must be presumed to have held client data.
+        has_client_data = True
+        if start.recovered.base is not None:
+            applied = start.recovered.base.position.index
     return Startup(
         self_id=context.endpoint.self_id,
         server_name=context.settings.server_name,
         cluster_name=context.settings.cluster_name,
         recovered=start.recovered,
-        applied=(base if start.damage and base else context.machine).position.index,
+        applied=applied,
         timing=context.timing,
         limits=context.limits,
         random=context.random,
         now=start.now,
-        has_client_data=context.machine.has_client_data or bool(start.damage),
+        has_client_data=has_client_data,
         speaks=context.endpoint.speaks,
         boot=context.endpoint.boot,
         committed=start.committed,

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Container
 from contextlib import suppress
+from typing import NamedTuple
 
 import msgspec
 
 from distinv.core import events
-from distinv.credentials import SEEN, encode_claims, encode_revoked
+from distinv.credentials import SEEN, Claims, encode_claims, encode_revoked
 from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.server.clients.permissions import Permissions
@@ -35,6 +36,14 @@ _FORGETS_KEYS = (
 )
 
 
+class _PendingRevocation(NamedTuple):
+    """A `revoke` or `allow` request that has yet to take effect."""
+
+    client: NodeId
+    request: AdminRequest
+    reply: bytes
+
+
 class AdminRequests:
     """Pending admin requests. They are kept only in memory; clients retry with a new leader."""
 
@@ -44,29 +53,38 @@ class AdminRequests:
         self._revoked_max = context.limits.revoked_max
         self._permissions = permissions
         self._waiting: dict[int, tuple[NodeId, AdminRequest]] = {}
+        """The requests that the node is carrying out, each with its client, by request id."""
         self._next_request_id = 1
         self._answer_from_term = 0
-        self.pending_revocations: list[tuple[NodeId, AdminRequest, bytes]] = []
-        """Pending `revoke` and `allow` requests, each with its client and the reply to send."""
+        """On a shared log, the term that the store must reach before a revocation is confirmed."""
+        self.pending_revocations: list[_PendingRevocation] = []
         self.outbox: list[tuple[NodeId, Message]] = []
 
     def take_messages(self) -> list[tuple[NodeId, Message]]:
-        out, self.outbox = self.outbox, []
-        return out
+        messages = self.outbox
+        self.outbox = []
+        return messages
 
     def denies(self, client: NodeId, request: AdminRequest) -> bool:
         """Reject the request if the client's credential forbids it, and return True if so."""
         claims = self._permissions.holders.get(client)
         if claims is None:
             return False
-        denied = self._permissions.check_name(claims.name, claims)
-        if not denied and request.what not in _UNRESTRICTED_REQUESTS and not claims.may("operate"):
-            denied = claims.lacks("operate")
-        if request.what == "backup":
-            denied = self._permissions.check_backup(claims)
+        denied = self._check_claims(request, claims)
         if denied:
             self.deny(client, request, denied, "permission_denied")
         return bool(denied)
+
+    def _check_claims(self, request: AdminRequest, claims: Claims) -> str:
+        """Return the reason why `claims` do not permit the request, or "" if they do."""
+        if request.what == "backup":
+            return self._permissions.check_backup(claims)
+        denied = self._permissions.check_name(claims.name, claims)
+        if denied:
+            return denied
+        if request.what in _UNRESTRICTED_REQUESTS or claims.may("operate"):
+            return ""
+        return claims.lacks("operate")
 
     def on_request(
         self, client: NodeId, request: AdminRequest, term: int | None = None
@@ -81,8 +99,7 @@ class AdminRequests:
             return None
         if request.what == "whoami":
             claims = self._permissions.holders.get(client)
-            known = b"" if claims is None else encode_claims(claims)
-            self.outbox.append((client, Answer(request.number, known)))
+            self._answer(client, request, b"" if claims is None else encode_claims(claims))
             return None
         if not self._context.view.serving:
             reason = "no_leader" if self._context.view.leader is None else "not_leader"
@@ -92,9 +109,9 @@ class AdminRequests:
             self.deny(client, request, "overloaded")
             return None
         if request.what == "revoked":
-            names = self._context.machine.revoked.items()
-            found = encode_revoked([(name, each.since_us, each.by) for name, each in names])
-            self.outbox.append((client, Answer(request.number, found)))
+            revoked = self._context.machine.revoked
+            rows = [(name, record.since_us, record.by) for name, record in revoked.items()]
+            self._answer(client, request, encode_revoked(rows))
             return None
         if request.what in ("revoke", "allow"):
             return self._on_revocation(client, request, term)
@@ -102,6 +119,12 @@ class AdminRequests:
             return self._on_key_drop(client, request)
         if request.what == "limits":
             return self._on_limits(client, request)
+        return self._on_server_change(client, request)
+
+    def _on_server_change(
+        self, client: NodeId, request: AdminRequest
+    ) -> events.VoteChange | events.TransferLeadership | None:
+        """Turn a request to change a server's role into an event. `on_answered` sends the reply."""
         server = NodeId(request.server)
         request_id = self._next_request_id
         event: events.VoteChange | events.TransferLeadership
@@ -127,16 +150,16 @@ class AdminRequests:
 
         The client retries until the drop is applied. A duplicate in the log has no effect.
         """
-        machine, fingerprint = self._context.machine, b""
-        in_use = self._context.endpoint.key_prints[:1]
+        machine = self._context.machine
+        fingerprint = b""
         with suppress(ValueError):
             fingerprint = bytes.fromhex(request.name)
         if client in self._permissions.holders:
             denied = "dropping a key requires the cluster key"
             self.deny(client, request, denied, "permission_denied")
         elif fingerprint in machine.dropped_keys:
-            self.outbox.append((client, Answer(request.number, b"")))
-        elif len(fingerprint) != FINGERPRINT_BYTES or in_use in ((), (fingerprint,)):
+            self._answer(client, request)
+        elif not self._can_drop(fingerprint):
             self.deny(
                 client,
                 request,
@@ -151,6 +174,13 @@ class AdminRequests:
             return KeyDrop(fingerprint)
         return None
 
+    def _can_drop(self, fingerprint: bytes) -> bool:
+        """Return whether the fingerprint is valid, and this server encrypts with another key."""
+        own_prints = self._context.endpoint.key_prints
+        if len(fingerprint) != FINGERPRINT_BYTES or not own_prints:
+            return False
+        return fingerprint != own_prints[0]
+
     def _on_limits(self, client: NodeId, request: AdminRequest) -> LimitChange | None:
         """Answer with the shared limits if the changes are applied. Otherwise, ask for a retry."""
         machine = self._context.machine
@@ -161,9 +191,9 @@ class AdminRequests:
             self.deny(client, request, f"invalid limits: {error}")
             return None
         kept_us = machine.limits.keys_kept_us
-        if all(each in machine.chosen_limits for each in changes):
+        if all(limit in machine.chosen_limits for limit in changes):
             limits = effective_limits(machine.limits)
-            self.outbox.append((client, Answer(request.number, msgspec.json.encode(limits))))
+            self._answer(client, request, msgspec.json.encode(limits))
         elif values.get("keys_kept_us", kept_us) < kept_us and not request.confirmed:
             self.deny(client, request, _FORGETS_KEYS.format(kept_us))
         elif self._context.usable_protocol < Since.LIMIT_CHANGES:
@@ -179,102 +209,132 @@ class AdminRequests:
     def _on_revocation(
         self, client: NodeId, request: AdminRequest, term: int | None
     ) -> Revocation | None:
-        permissions, revoke = self._permissions, request.what == "revoke"
-        revoked = self._context.machine.revoked
-        rejection = ""
+        """Handle `revoke` or `allow`, and return the command to append, if one is needed.
+
+        The client gets its reply once the store shows the name in the requested state. `term` is
+        the current term of a shared log, or None.
+        """
+        rejection = self._check_revocation(request)
+        if rejection:
+            self.deny(client, request, rejection)
+            return None
+        reply = SEEN if self._is_name_in_use(request.name) else b""
+        in_flight = [
+            pending.request.what
+            for pending in self.pending_revocations
+            if pending.request.name == request.name
+        ]
+        if in_flight and request.what not in in_flight:
+            self.deny(client, request, "not_yet")  # The opposite request is still pending.
+            return None
+        pending = _PendingRevocation(client, request, reply)
+        if term is not None:
+            # On a shared log the command is always appended, because it must end the term.
+            self._answer_from_term = term + 1
+        elif in_flight:
+            self.pending_revocations.append(pending)  # The earlier command answers this one too.
+            return None
+        elif self._is_in_effect(request):
+            self._answer(client, request, reply)
+            return None
+        self.pending_revocations.append(pending)
+        return self._begin_revocation(client, request)
+
+    def _check_revocation(self, request: AdminRequest) -> str:
+        """Return the reason why a `revoke` or `allow` request cannot be granted now, or ""."""
+        context = self._context
+        name_chars = context.machine.limits.name_chars
         if not request.name:
-            rejection = "the name of the credential is required"
-        elif len(request.name) > (longest := self._context.machine.limits.name_chars):
-            rejection = f"the name exceeds {longest} characters"
-        elif self._context.usable_protocol < Since.REVOCATIONS:
-            rejection = (
-                self._context.view.explain_protocol(request.what, Since.REVOCATIONS) or "not_yet"
-            )
-        elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
-            rejection = (
+            return "the name of the credential is required"
+        if len(request.name) > name_chars:
+            return f"the name exceeds {name_chars} characters"
+        if context.usable_protocol < Since.REVOCATIONS:
+            return context.view.explain_protocol(request.what, Since.REVOCATIONS) or "not_yet"
+        revoked = context.machine.revoked
+        adds_name = request.what == "revoke" and request.name not in revoked
+        if adds_name and len(revoked) >= self._revoked_max:
+            return (
                 f"cannot revoke more names: {len(revoked)} names are already revoked, which is "
                 "the limit. Change the cluster key to invalidate all credentials, then remove "
                 "the old revocations"
             )
-        if rejection:
-            self.deny(client, request, rejection)
-            return None
-        connected = request.name in [each.name for each in permissions.holders.values()]
-        known = connected or self._context.machine.has_session_of(request.name)
-        seen = SEEN if known else b""
-        in_flight = [
-            each.what for _, each, _ in self.pending_revocations if each.name == request.name
-        ]
-        if in_flight and request.what not in in_flight:
-            # The opposite request is still pending.
-            self.deny(client, request, "not_yet")
-            return None
-        if term is None and not in_flight and (request.name in revoked) is revoke:
-            self.outbox.append((client, Answer(request.number, seen)))
-            return None
-        self.pending_revocations.append((client, request, seen))
-        if term is not None:
-            self._answer_from_term = term + 1
-        elif in_flight:
-            return None
+        return ""
+
+    def _is_name_in_use(self, name: str) -> bool:
+        """Return whether a client has recently used this name. If not, the name may be a typo."""
+        is_connected = any(claims.name == name for claims in self._permissions.holders.values())
+        return is_connected or self._context.machine.has_session_of(name)
+
+    def _is_in_effect(self, request: AdminRequest) -> bool:
+        """Return whether the store has the name revoked or allowed, as the request demands."""
+        is_revoked = request.name in self._context.machine.revoked
+        return is_revoked if request.what == "revoke" else not is_revoked
+
+    def _begin_revocation(self, client: NodeId, request: AdminRequest) -> Revocation:
+        """Return the command for a request. A name that it revokes is rejected from now on."""
+        revoke = request.what == "revoke"
         if revoke:
-            permissions.revoking[request.name] = None
-        claims = permissions.holders.get(client)
-        return Revocation(request.name, revoke, "" if claims is None else claims.name)
+            self._permissions.revoking[request.name] = None
+        claims = self._permissions.holders.get(client)
+        requested_by = "" if claims is None else claims.name
+        return Revocation(request.name, revoke, requested_by)
 
     def on_applied(self) -> None:
         """Reply to the `revoke` and `allow` requests that have taken effect."""
         if self._context.machine.position.ballot.term < self._answer_from_term:
-            return
-        revoked, revoking = self._context.machine.revoked, self._permissions.revoking
-        waiting, self.pending_revocations = self.pending_revocations, []
-        for client, request, seen in waiting:
-            if (request.name in revoked) is (request.what == "revoke"):
-                revoking.pop(request.name, None)
-                self.outbox.append((client, Answer(request.number, seen)))
+            return  # An older request on another server could still undo the effect.
+        still_pending = []
+        for pending in self.pending_revocations:
+            if self._is_in_effect(pending.request):
+                self._permissions.revoking.pop(pending.request.name, None)
+                self._answer(pending.client, pending.request, pending.reply)
             else:
-                self.pending_revocations.append((client, request, seen))
+                still_pending.append(pending)
+        self.pending_revocations = still_pending
 
     def on_not_appended(self, names: Container[str], reason: str = "no_leader") -> None:
         """Tell clients to retry, because the revocations of `names` were not appended."""
-        waiting, self.pending_revocations = self.pending_revocations, []
-        for client, request, seen in waiting:
-            if request.name in names:
-                self._permissions.revoking.pop(request.name, None)
-                self.deny(client, request, reason)
+        still_pending = []
+        for pending in self.pending_revocations:
+            if pending.request.name in names:
+                self._permissions.revoking.pop(pending.request.name, None)
+                self.deny(pending.client, pending.request, reason)
             else:
-                self.pending_revocations.append((client, request, seen))
+                still_pending.append(pending)
+        self.pending_revocations = still_pending
 
     def on_leadership(self) -> None:
         """Tell the waiting clients to retry with the new leader. Only the new leader knows whether
         their requests took effect.
         """
-        self.on_not_appended(
-            [request.name for _, request, _ in self.pending_revocations], "not_yet"
-        )
+        names = [pending.request.name for pending in self.pending_revocations]
+        self.on_not_appended(names, "not_yet")
 
     # --- replies ------------------------------------------------------------------------------
 
     def on_answered(self, answered: events.AdminResult) -> None:
+        """Send a client the node's result for its request. The server's own get no reply."""
         found = self._waiting.pop(answered.request_id, None)
         if found is None:
             return
         client, request = found
         if answered.done:
-            self.outbox.append((client, Answer(request.number, b"")))
+            self._answer(client, request)
         else:
             self.deny(client, request, answered.detail)
+
+    def _answer(self, client: NodeId, request: AdminRequest, result: bytes = b"") -> None:
+        self.outbox.append((client, Answer(request.number, result)))
 
     def deny(
         self, client: NodeId, request: AdminRequest, detail: str, reason: str = "invalid_request"
     ) -> None:
         """Reject a request. The client retries if `detail` is one of the `RETRY_REASONS`."""
         if detail == UNKNOWN:
-            reason, detail = (
-                UNKNOWN,
-                "the leader does not know this server; `distinv status` lists the servers",
-            )
+            reason = UNKNOWN
+            detail = "the leader does not know this server; `distinv status` lists the servers"
         elif detail in RETRY_REASONS:
             reason = detail
-        leader, address = self._context.view.leader or 0, self._context.view.leader_address
-        self.outbox.append((client, QueryFailed(request.number, reason, detail, leader, address)))
+        view = self._context.view
+        failure = QueryFailed(request.number, reason, detail, view.leader or 0, view.leader_address)
+        self.outbox.append((client, failure))

@@ -42,8 +42,11 @@ _DISSOLVING = "this cluster is dissolving in favor of another cluster with the s
 
 @define
 class _Waiter:
+    """A client that waits for a submitted command to be applied."""
+
     client: NodeId
     copy: int
+    """The number of the client's latest attempt, which a rejection must name."""
     request: Request | None = None
     """The request that was appended to the log. It arrived at time `taken_us`."""
     taken_us: int = 0
@@ -63,7 +66,9 @@ class ClientHandler:
         self._waiting: dict[tuple[int, int], _Waiter] = {}
         """Clients to reply to when a command is applied, by (session, number)."""
         self._opening: dict[int, _Waiter] = {}
+        """Clients to reply to when a session is opened, by nonce."""
         self._closing: dict[int, NodeId] = {}
+        """Clients to reply to when a session is closed, by session."""
         self.in_log: dict[int, int] = {}
         """Maps each session to the number of the last command that this leader has submitted for
         it.
@@ -89,18 +94,21 @@ class ClientHandler:
     # --- output for the engine ----------------------------------------------------------------
 
     def take_messages(self) -> list[tuple[NodeId, Message]]:
-        out, self.outbox = self.outbox, []
-        return out
+        messages = self.outbox
+        self.outbox = []
+        return messages
 
     def explained(self, client: NodeId, replies: tuple[Any, ...]) -> tuple[Any, ...]:
         """Add the machine's advice to the replies to a client whose claims are known."""
         if client not in self.clients:
             return replies
-        explain, claims = self._context.machine.explained, self.permissions.holders.get(client)
-        return tuple([replace(each, result=explain(each.result, claims)) for each in replies])
+        explain = self._context.machine.explained
+        claims = self.permissions.holders.get(client)
+        return tuple([replace(reply, result=explain(reply.result, claims)) for reply in replies])
 
     def take_submissions(self) -> list[LogCommand]:
-        commands, self.submitted = self.submitted, []
+        commands = self.submitted
+        self.submitted = []
         self.wants_settings = False
         return commands
 
@@ -121,17 +129,20 @@ class ClientHandler:
 
     def record_activity(self, client: NodeId, now: int, claims: Claims | None = None) -> bool:
         """Record a message from a client. Return True if the client is new."""
-        new = client not in self.clients
-        if new and len(self.clients) >= self._limits.peers_max:
-            oldest = min(self.clients, key=self.clients.__getitem__)
-            del self.clients[oldest]
-            self.permissions.holders.pop(oldest, None)
-        if new and claims is not None:
+        if client in self.clients:
+            self.clients[client] = now
+            return False
+        if len(self.clients) >= self._limits.peers_max:
+            longest_silent = min(self.clients, key=self.clients.__getitem__)
+            del self.clients[longest_silent]
+            self.permissions.holders.pop(longest_silent, None)
+        if claims is not None:
             self.permissions.holders[client] = claims
         self.clients[client] = now
-        return new
+        return True
 
     def drop_idle_clients(self, before: int) -> None:
+        """Forget the clients whose last message arrived before the time `before`."""
         self.clients = {peer: seen for peer, seen in self.clients.items() if seen >= before}
         self.permissions.keep(self.clients)
         self.reads.keep(self.clients)
@@ -142,6 +153,10 @@ class ClientHandler:
     def _reject(
         self, client: NodeId, key: tuple[int, int], copy: int, reason: str, detail: str = ""
     ) -> None:
+        """Tell a client that an attempt was not appended, and where the leader is.
+
+        `key` is (session, number) for a command, and (0, nonce) for the opening of a session.
+        """
         view = self._context.view
         self.not_appended[reason] = self.not_appended.get(reason, 0) + 1
         if reason == "no_leader" and view.dissolving:
@@ -154,13 +169,15 @@ class ClientHandler:
     def _rejection_reason(self) -> str | None:
         """Return the reason why commands are currently rejected, or None."""
         view = self._context.view
-        if not view.serving and view.leader is not None:
-            return "not_leader"
         if not view.serving:
+            if view.leader is not None:
+                return "not_leader"
             return "no_leader" if view.quorum else "no_quorum"
         if view.transferring or view.dissolving:
             return "no_leader"
-        return "overloaded" if self.pending >= self._limits.pending_commands else None
+        if self.pending >= self._limits.pending_commands:
+            return "overloaded"
+        return None
 
     def _try_forward(self, client: NodeId, message: Forwardable) -> bool:
         """Forward a message to the leader if the client asks for it. Return True if forwarded."""
@@ -173,15 +190,16 @@ class ClientHandler:
                 return False  # The leader is too old to check the permissions.
             message = replace(message, claims=encode_claims(claims))
         passed = self._forwarder.pass_on(client, message)
-        if passed is not None:
-            self.outbox.append((leader, passed))
-        return passed is not None
+        if passed is None:
+            return False
+        self.outbox.append((leader, passed))
+        return True
 
     def on_rejected(self, server: NodeId, message: RequestNotAppended) -> None:
         """Relay the leader's rejection of a forwarded attempt to the client."""
-        client = (
-            self._forwarder.on_rejected(message) if server == self._context.view.leader else None
-        )
+        if server != self._context.view.leader:
+            return
+        client = self._forwarder.on_rejected(message)
         if client is None:
             return
         # A redirect is useless to a client that cannot reach the leader, so make it retry here.
@@ -202,7 +220,7 @@ class ClientHandler:
             self.reads.after_barrier(None, 0, lambda: None)
 
     def on_open(self, client: NodeId, message: OpenSession) -> None:
-        rejection = self._rejection_reason()
+        """Open a session. A repeated request has the same nonce, and gets the same session."""
         key = (0, message.nonce)
         if self.permissions.needed or message.claims:
             claims = self.permissions.claims_of(client, message.claims)
@@ -213,18 +231,23 @@ class ClientHandler:
             if denied and self._context.view.serving:
                 self._reject(client, key, message.copy, "permission_denied", denied)
                 return
-        known = self._context.machine.session_of_nonce(message.nonce)
-        taken = message.nonce in self._opening
-        if known is not None:
-            self.outbox.append((client, SessionOpened(message.nonce, known)))
-        elif self._try_forward(client, message):
-            pass
-        elif rejection is not None and not (taken and self._context.view.serving):
-            # If a request to open a session was appended in an earlier leadership, its client keeps
-            # waiting, because the request may still be applied.
-            self._reject(client, key, message.copy, rejection)
-        elif taken:
+        session = self._context.machine.session_of_nonce(message.nonce)
+        if session is not None:
+            self.outbox.append((client, SessionOpened(message.nonce, session)))
+        elif not self._try_forward(client, message):
+            self._submit_open(client, message)
+
+    def _submit_open(self, client: NodeId, message: OpenSession) -> None:
+        """Submit the opening of a session once, or reject it."""
+        key = (0, message.nonce)
+        if message.nonce in self._opening and self._context.view.serving:
+            # The earlier attempt is in the log and may still be applied, so the client keeps
+            # waiting, even while new commands are rejected.
             self._opening[message.nonce] = _Waiter(client, message.copy)
+            return
+        rejection = self._rejection_reason()
+        if rejection is not None:
+            self._reject(client, key, message.copy, rejection)
         elif len(message.name) > self._context.machine.limits.name_chars:
             self._reject(
                 client, key, message.copy, "invalid_request", "the client name is too long"
@@ -252,63 +275,115 @@ class ClientHandler:
             self.submitted.append(CloseSession(message.session))
 
     def on_request(self, client: NodeId, message: Request, now: int = 0) -> None:
-        """Accept a command at most once, and only directly after the session's previous command."""
-        session, number = message.session, message.number
-        key = (session, number)
-        permissions, machine = self.permissions, self._context.machine
-        claims = permissions.holders.get(client) if permissions.holders else None
+        """Handle an attempt at a command: repeat its result, or redirect, reject or submit it."""
+        permissions = self.permissions
+        machine = self._context.machine
+        claims = None
         if message.claims:
             claims = permissions.claims_of(client, message.claims)
-        if claims is not None and self._last_owner != (session, claims.name):
-            denied = permissions.check_session(session, claims)
-            if denied:
-                self._reject(client, key, message.copy, "permission_denied", denied)
+        elif permissions.holders:
+            claims = permissions.holders.get(client)
+        if claims is not None and self._last_owner != (message.session, claims.name):
+            is_owner = self._admit_owner(client, message, claims)
+            if not is_owner:
                 return
-            if permissions.is_ahead(session):
-                # The session's owner is not known yet.
-                self._reject(client, key, message.copy, self._rejection_reason() or "overloaded")
-                return
-            self._last_owner = session, claims.name
         if message.key and message.key in machine.dropped_keys:
             denied = f"the cluster key {message.key.hex()} has been dropped; use the new key"
-            self._reject(client, key, message.copy, "permission_denied", denied)
+            self._reject_request(client, message, "permission_denied", denied)
             return
-        applied = machine.last_number(session)
-        if applied is not None and number <= applied:
-            result = machine.result(session, number)
-            if result is not None:
-                self.outbox.append((client, Reply(session, number, result)))
-            # A result is discarded only after the client has confirmed that it no longer needs it.
+
+        last_applied = machine.last_number(message.session)
+        if last_applied is not None and message.number <= last_applied:
+            self._repeat_result(client, message)
             return
-        serving = self._context.view.serving
-        expires = claims is not None and claims.expires_s
-        if serving and (expires or permissions.revoking or machine.revoked):
+        if not self._context.view.serving:
+            self._redirect(client, message)
+            return
+
+        # Only a serving leader knows the latest revocations.
+        can_expire = claims is not None and claims.expires_s
+        if can_expire or permissions.revoking or machine.revoked:
             denial = permissions.check_request(message, claims)
             if denial is not None:
-                self._reject(client, key, message.copy, *denial)
+                self._reject_request(client, message, *denial)
                 return
+        self._submit_in_order(client, message, claims, last_applied, now)
+
+    def _reject_request(
+        self, client: NodeId, message: Request, reason: str, detail: str = ""
+    ) -> None:
+        self._reject(client, (message.session, message.number), message.copy, reason, detail)
+
+    def _admit_owner(self, client: NodeId, message: Request, claims: Claims) -> bool:
+        """Return whether the credential owns the request's session. If not, reject the request."""
+        session = message.session
+        denied = self.permissions.check_session(session, claims)
+        if denied:
+            self._reject_request(client, message, "permission_denied", denied)
+            return False
+        if self.permissions.is_ahead(session):
+            # The session's owner is not known yet, so the client must retry.
+            self._reject_request(client, message, self._rejection_reason() or "overloaded")
+            return False
+        self._last_owner = session, claims.name
+        return True
+
+    def _repeat_result(self, client: NodeId, message: Request) -> None:
+        """Answer the retry of a command that has been applied. Any server can do that."""
+        result = self._context.machine.result(message.session, message.number)
+        # A result is discarded only after the client has confirmed that it no longer needs it.
+        if result is not None:
+            self.outbox.append((client, Reply(message.session, message.number, result)))
+
+    def _redirect(self, client: NodeId, message: Request) -> None:
+        """Forward or reject a command, because this server is not a serving leader."""
         rejection = self._rejection_reason()
-        if not serving:
-            assert rejection is not None
-            if not self._try_forward(client, message):
-                self._reject(client, key, message.copy, rejection)
-            return
-        if applied is None and self._may_be_opened_later(session):
+        assert rejection is not None
+        if not self._try_forward(client, message):
+            self._reject_request(client, message, rejection)
+
+    def _submit_in_order(
+        self,
+        client: NodeId,
+        message: Request,
+        claims: Claims | None,
+        last_applied: int | None,
+        now: int,
+    ) -> None:
+        """Submit a command at most once, and only directly after the session's previous command.
+
+        `last_applied` is the number of the session's last applied command, or None if the store
+        does not know the session.
+        """
+        session = message.session
+        number = message.number
+        key = (session, number)
+        if last_applied is not None:
+            # A serving leader has applied everything from earlier leaderships, so a session's
+            # commands in the log are those already applied plus those submitted here.
+            last_in_log = self.in_log.get(session, last_applied)
+            is_in_log = number <= last_in_log
+        elif self._may_be_opened_later(session):
             # The command might be skipped because of a gap in its session, and a delayed duplicate
             # of its log record might still take effect afterwards.
-            self._reject(client, key, message.copy, "overloaded")
+            self._reject_request(client, message, "overloaded")
             return
-        # A serving leader has applied everything from earlier leaderships, so a session's commands
-        # in the log are those already applied plus those submitted here. An unknown session is
-        # resolved at apply time, because only the log may declare it expired.
-        before = self.in_log.get(session, applied if applied is not None else number - 1)
-        if number <= before and (applied is not None or key in self._waiting):
+        else:
+            # Only the log may declare a session expired, so its first command here may have any
+            # number.
+            last_in_log = self.in_log.get(session, number - 1)
+            is_in_log = number <= last_in_log and key in self._waiting
+
+        if is_in_log:  # The reply goes to the latest attempt.
             waiter = self._waiting.setdefault(key, _Waiter(client, message.copy))
-            waiter.client, waiter.copy = client, message.copy
-        elif rejection is not None:
-            self._reject(client, key, message.copy, rejection)
-        elif number != before + 1:
-            self._reject(client, key, message.copy, "gap", f"expected {before + 1}")
+            waiter.client = client
+            waiter.copy = message.copy
+            return
+        rejection = self._rejection_reason()
+        if rejection is not None:
+            self._reject_request(client, message, rejection)
+        elif number != last_in_log + 1:
+            self._reject_request(client, message, "gap", f"expected {last_in_log + 1}")
         elif self._acceptable(client, message, claims):
             self.in_log[session] = number
             self._waiting[key] = _Waiter(client, message.copy, message, now)
@@ -321,42 +396,55 @@ class ClientHandler:
         return False  # A serving leader has applied everything that a client can know of.
 
     def _deny(self, client: NodeId, message: Request, claims: Claims, reason: str) -> None:
-        key = (message.session, message.number)
-        self._reject(client, key, message.copy, "permission_denied", reason)
+        """Reject a command that `claims` do not permit. A relay first gives it a second chance."""
+        self._reject_request(client, message, "permission_denied", reason)
 
     def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
+        """Return whether a command is valid, permitted, and executable by every server.
+
+        If it is not, reject it, so that it never enters the log.
+        """
         if not message.command:
             return True  # An empty command is a cancellation.
-        key = (message.session, message.number)
         machine = self._context.machine
+        denied = ""
         try:
             command = self._check_command(message.command)
-            denied = "" if claims is None else machine.check_command_access(command, claims)
+            if claims is not None:
+                denied = machine.check_command_access(command, claims)
             if self.expects_damage and not denied:
                 machine.check_rows_for(command)
         except InvalidRequest as problem:
-            self._reject(client, key, message.copy, "invalid_request", str(problem))
+            self._reject_request(client, message, "invalid_request", str(problem))
             return False
         except StoreDamaged as damage:
+            # If another server can execute the command, the client retries until that one leads.
             reason = "no_leader" if self.reads.has_intact_peer else damage.code
-            self._reject(client, key, message.copy, reason, str(damage)[:TEXT_CHARS_MAX])
+            self._reject_request(client, message, reason, str(damage)[:TEXT_CHARS_MAX])
             return False
         if claims is not None and denied:
             self._deny(client, message, claims, denied)
             return False
+        # A protocol version counts as enabled only once the log says so, because this server's view
+        # of the cluster may change before the command is appended.
         needed = command.protocol
         if needed > machine.cluster_settings.protocol:
-            # A protocol version counts as enabled only once the log says so, because this server's
-            # view of the cluster may change before the command is appended.
-            detail = None
-            if needed > self._context.view.protocol:
-                detail = self._context.view.explain_protocol("the command", needed)
-            else:
-                self.wants_settings = True
-            reason = "overloaded" if detail is None else "version_mismatch"
-            self._reject(client, key, message.copy, reason, detail or "")
+            self._reject_for_protocol(client, message, needed)
             return False
         return True
+
+    def _reject_for_protocol(self, client: NodeId, message: Request, needed: int) -> None:
+        """Reject a command whose protocol is not enabled. "overloaded" makes the client retry."""
+        view = self._context.view
+        if needed <= view.protocol:
+            self.wants_settings = True  # All servers support the protocol, so enable it now.
+            self._reject_request(client, message, "overloaded")
+            return
+        obstacle = view.explain_protocol("the command", needed)
+        if obstacle is None:  # A server's version will be known shortly.
+            self._reject_request(client, message, "overloaded")
+        else:
+            self._reject_request(client, message, "version_mismatch", obstacle)
 
     def on_not_appended(self, commands: Iterable[LogCommand], reason: str) -> None:
         """Reject commands that were submitted but not appended to the log."""
@@ -387,45 +475,60 @@ class ClientHandler:
         self._forwarder.clear()
         if not serving:
             return
-        waiting, self._waiting = self._waiting, {}
-        for key, waiter in waiting.items():
+        for key, waiter in self._waiting.items():
             self._reject(waiter.client, key, waiter.copy, "no_leader")
-        opening, self._opening = self._opening, {}
-        for nonce, waiter in opening.items():
+        self._waiting = {}
+        for nonce, waiter in self._opening.items():
             self._reject(waiter.client, (0, nonce), waiter.copy, "no_leader")
+        self._opening = {}
 
     def on_applied(self, applied: Iterable[CommandResult]) -> None:
         """Reply to the clients that are waiting for the applied commands."""
-        waiting, in_log, forwarder = self._waiting, self.in_log, self._forwarder
-        for each in applied:
-            if forwarder.waiting and (answer := forwarder.decided(each)) is not None:
-                self.outbox.append(answer)
-            if each.kind == "opened":
-                waiter = self._opening.pop(each.nonce, None)
-                if waiter is not None:
-                    opened = SessionOpened(each.nonce, each.session)
-                    self.outbox.append((waiter.client, opened))
-                continue
-            if each.kind == "closed":
-                client = self._closing.pop(each.session, None)
-                if client is not None:
-                    self.outbox.append((client, SessionEnded(each.session)))
-                continue
-            if each.kind in ("gap", "expired") or in_log.get(each.session) == each.number:
-                # Either the session has no more commands in flight, or it was unknown when its
-                # command arrived and the log holds fewer of its commands than assumed.
-                in_log.pop(each.session, None)
-            key = (each.session, each.number)
-            waiter = waiting.pop(key, None)
-            if waiter is None:
-                continue
-            if each.kind == "result":
-                self.outbox.append((waiter.client, Reply(*key, each.result)))
+        forwarder = self._forwarder
+        for outcome in applied:
+            if forwarder.waiting:
+                forwarded_reply = forwarder.decided(outcome)
+                if forwarded_reply is not None:
+                    self.outbox.append(forwarded_reply)
+            kind = outcome.kind
+            if kind == "result" or kind == "dropped":
+                session = outcome.session
+                number = outcome.number
+                if self.in_log.get(session) == number:
+                    del self.in_log[session]  # The session has no more commands in flight.
+                waiter = self._waiting.pop((session, number), None)
+                if waiter is None or kind == "dropped":
+                    continue  # Nobody here waits, or the client no longer needs the result.
+                self.outbox.append((waiter.client, Reply(session, number, outcome.result)))
                 if self.on_answered is not None and waiter.request is not None:
-                    self.on_answered(waiter.request, waiter.taken_us, each.result)
-            elif each.kind in ("expired", "gap"):
-                reason = "session_expired" if each.kind == "expired" else "gap"
-                self._reject(waiter.client, key, waiter.copy, reason)
+                    self.on_answered(waiter.request, waiter.taken_us, outcome.result)
+            elif kind == "opened":
+                self._on_opened(outcome)
+            elif kind == "closed":
+                self._on_closed(outcome)
+            else:
+                self._on_skipped(outcome)
+
+    def _on_opened(self, outcome: CommandResult) -> None:
+        waiter = self._opening.pop(outcome.nonce, None)
+        if waiter is not None:
+            self.outbox.append((waiter.client, SessionOpened(outcome.nonce, outcome.session)))
+
+    def _on_closed(self, outcome: CommandResult) -> None:
+        client = self._closing.pop(outcome.session, None)
+        if client is not None:
+            self.outbox.append((client, SessionEnded(outcome.session)))
+
+    def _on_skipped(self, outcome: CommandResult) -> None:
+        """Reject a command that had no effect, because its session has expired or has a gap."""
+        # The session was unknown when its command arrived, so the log holds fewer of its commands
+        # than assumed.
+        self.in_log.pop(outcome.session, None)
+        key = (outcome.session, outcome.number)
+        waiter = self._waiting.pop(key, None)
+        if waiter is not None:
+            reason = "session_expired" if outcome.kind == "expired" else "gap"
+            self._reject(waiter.client, key, waiter.copy, reason)
 
     def withdraw(self, withdrawn: bool) -> None:
         """Stop or resume serving. Waiting clients get their results when they retry."""

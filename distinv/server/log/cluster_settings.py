@@ -55,8 +55,16 @@ _COMMAND_SINCE: dict[type, int] = {
 """The protocol version that must be in effect before each type of command may enter the log."""
 
 
+def _protocol_for(command: LogCommand) -> int:
+    """Return the protocol version that a command requires, or 0 if any will do."""
+    return _COMMAND_SINCE.get(type(command), 0)
+
+
 class SettingsProposer:
+    """Decides, on a leader, whether new cluster settings must precede a batch of commands."""
+
     def __init__(self, node: Sequencer, supporters: Callable[[Limit], list[NodeId]]) -> None:
+        """`supporters` returns the other servers that have an option for the given limit."""
         self._node = node
         self._supporters = supporters
         self.forget()
@@ -82,44 +90,80 @@ class SettingsProposer:
         The version gate may have closed after a command was accepted. If the resulting protocol
         does not allow the command, it is reported as not appended, and its client retries.
         """
-        node, present = self._node, machine.cluster_settings
-        first = present.protocol < Since.CLUSTER_SETTINGS
-        may_change = first or node.may_change_settings
-        required = max([_COMMAND_SINCE.get(type(each), 0) for each in commands], default=0)
-        newest = node.cluster_protocol if may_change else 0
-        if not (needed or node.protocol_confirmed):
-            # Record limits before the first command, because a later server may not be given them.
-            has_limits = first and encode_limits(node.limit_options.wanted)
-            newest = min(newest, max(required, Since.CLUSTER_SETTINGS if has_limits else 0))
-        protocol = max(present.protocol, newest)
+        node = self._node
+        recorded = machine.cluster_settings
+        required = max(map(_protocol_for, commands), default=0)
+        protocol = self._choose_protocol(recorded, required, needed=needed)
         if protocol < required:
-            early = [each for each in commands if _COMMAND_SINCE.get(type(each), 0) > protocol]
-            node.emit(NotAppended(tuple(early), "no_leader"))
-            commands = [each for each in commands if each not in early]
+            commands = self._reject_newer_than(protocol, commands)
         if not node.serving or protocol < Since.CLUSTER_SETTINGS:
             return commands
-        pending = node.limit_options.pending or ()
-        if not pending and present.protocol == node.protocol:  # This server supports nothing newer.
-            self.settled_in = node.leader_ballot
-        limits = encode_limits(node.limit_options.wanted, protocol) if first else present.limits
-        if agreed := [each for each in pending if node.limits_agree(self._supporters(each))]:
-            limits = encode_limits(with_shared_limits(node.limits, (*limits, *agreed)), protocol)
-        wanted = ClusterSettings(protocol, limits)
-        if wanted == present or not may_change or (node.leader_ballot, wanted) == self._proposed:
+        if recorded.protocol == node.protocol and not node.limit_options.pending:
+            self.settled_in = node.leader_ballot  # This server has nothing newer to propose.
+        wanted = ClusterSettings(protocol, self._choose_limits(recorded, protocol))
+        if wanted == recorded or not self._may_change(recorded):
             return commands
+        if self._proposed == (node.leader_ballot, wanted):
+            return commands  # The proposal is in the log, and has yet to be applied.
         self._proposed = node.leader_ballot, wanted
         return [wanted, *commands]
+
+    def _may_change(self, recorded: ClusterSettings) -> bool:
+        """Return whether settings may be proposed. The first ones wait for no other server."""
+        return _is_unset(recorded) or self._node.may_change_settings
+
+    def _choose_protocol(self, recorded: ClusterSettings, required: int, *, needed: bool) -> int:
+        """Return the protocol for a batch whose commands require `required`. It never decreases."""
+        node = self._node
+        if not self._may_change(recorded):
+            return recorded.protocol
+        supported = node.cluster_protocol
+        if needed or node.protocol_confirmed:
+            return max(recorded.protocol, supported)
+        # An unreachable member may have been downgraded, so go no further than necessary.
+        necessary = required
+        if _is_unset(recorded) and encode_limits(node.limit_options.wanted):
+            # Record limits before the first command, because a later server may not be given them.
+            necessary = max(necessary, Since.CLUSTER_SETTINGS)
+        return max(recorded.protocol, min(supported, necessary))
+
+    def _reject_newer_than(self, protocol: int, commands: list[LogCommand]) -> list[LogCommand]:
+        """Report the commands that `protocol` lacks as not appended, and return the others."""
+        too_new = [command for command in commands if _protocol_for(command) > protocol]
+        self._node.emit(NotAppended(tuple(too_new), "no_leader"))
+        return [command for command in commands if _protocol_for(command) <= protocol]
+
+    def _choose_limits(self, recorded: ClusterSettings, protocol: int) -> tuple[Limit, ...]:
+        """Return the limits to record, encoded for `protocol`."""
+        node = self._node
+        if _is_unset(recorded):
+            limits = encode_limits(node.limit_options.wanted, protocol)
+        else:
+            limits = recorded.limits  # Invariant 1.
+        # Invariant 2: an option counts only if enough other servers have it too.
+        pending = node.limit_options.pending or ()
+        agreed = [limit for limit in pending if node.limits_agree(self._supporters(limit))]
+        if not agreed:
+            return limits
+        return encode_limits(with_shared_limits(node.limits, (*limits, *agreed)), protocol)
+
+
+def _is_unset(settings: ClusterSettings) -> bool:
+    """Return whether these are the implicit settings of a log that has recorded none."""
+    return settings.protocol < Since.CLUSTER_SETTINGS
 
 
 def follow_limits(context: Context) -> None:
     """Compare the server's options with the recorded limits, and update `limit_options`."""
     machine = context.machine
-    if machine.cluster_settings.protocol < Since.CLUSTER_SETTINGS:
+    if _is_unset(machine.cluster_settings):
         return
-    recorded, chosen = machine.cluster_settings.limits, dict(machine.chosen_limits)
+    recorded = machine.cluster_settings.limits
     given = given_limits(context.limits)
-    differing = [each for each in given if changed(recorded, [each]) != recorded]
-    pending = tuple([each for each in differing if each.number not in chosen])
+    differing = [limit for limit in given if changed(recorded, [limit]) != recorded]
+    # Invariant 2: no option changes a limit that a `LimitChange` has set.
+    set_by_command = {limit.number for limit in machine.chosen_limits}
+    pending = tuple([limit for limit in differing if limit.number not in set_by_command])
     wanted = changed(recorded, pending)
     context.node.limit_options = LimitOptions(with_shared_limits(context.limits, wanted), pending)
     if ignored := differences(changed(recorded, given), wanted, there="in the cluster"):
@@ -144,19 +188,21 @@ class OtherLimits:
 
     def supporters(self, limit: Limit) -> list[NodeId]:
         """Return the peers that have this pending limit. Older ones have it unless excluded."""
-        excludes = self._node.limit_options.excludes
-        return [
-            peer
-            for peer, beacon in self._beacons.items()
-            if limit in (beacon.pending_limits or ())
-            or (beacon.newest_protocol < Since.LIMIT_CHANGES and not excludes(beacon))
-        ]
+        return [peer for peer, beacon in self._beacons.items() if self._supports(beacon, limit)]
+
+    def _supports(self, beacon: Beacon, limit: Limit) -> bool:
+        """Return whether the sender of a beacon has an option for this limit."""
+        if beacon.pending_limits is not None and limit in beacon.pending_limits:
+            return True
+        # An older server announces no pending limits, but is excluded if its limits differ.
+        is_older = beacon.newest_protocol < Since.LIMIT_CHANGES
+        return is_older and not self._node.limit_options.excludes(beacon)
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Check the limits announced by a server of this cluster or by an uninitialized server."""
         peer = incoming.peer
-        present = incoming.fresh or incoming.known
-        if not present and self._endpoint.connected(peer):
+        is_current = incoming.fresh or incoming.known
+        if not is_current and self._endpoint.connected(peer):
             return  # The beacon is from an earlier process.
         if peer not in self._beacons and len(self._beacons) >= self._max_servers:
             oldest = next(iter(self._beacons))

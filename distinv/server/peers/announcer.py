@@ -65,14 +65,17 @@ class Announcer:
         self.announce_at = min(self.announce_at, time)
 
     def on_deadline(self, now: int) -> None:
+        """Send the periodic beacon if it is due, and do the upkeep that shares its timer."""
         if now < self.announce_at:
             return
         if not self._node.identified:
+            # The id must not be announced before it is durable.
             self.announce_at = now + self._timing.link_ack_us
             return
-        settled = self._node.leader is not None
-        interval = self._timing.beacon_us if settled else self._timing.beacon_unjoined_us
-        self.announce_at = now + interval * 3 // 4 + self._random.randrange(interval // 2)
+        has_leader = self._node.leader is not None
+        interval_us = self._timing.beacon_us if has_leader else self._timing.beacon_unjoined_us
+        # The jitter of 25 % keeps the servers from sending at the same moment.
+        self.announce_at = now + interval_us * 3 // 4 + self._random.randrange(interval_us // 2)
         body = encode(self._beacon(now))
         # Also send to the servers named in the log, so that they learn which of our addresses they
         # can reach.
@@ -95,10 +98,14 @@ class Announcer:
             self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
 
     def _beacon(self, now: int, forked: int = 0) -> Beacon:
+        """Describe this server. `forked` names any peer whose history conflicts with ours."""
         node = self._node
-        ends = node.bootstrap is not None or node.log.dissolved is not None
-        leader = None if ends else node.leader
-        address = self._endpoint.address_of(leader) if leader not in (None, node.self_id) else None
+        leader = node.leader
+        if node.bootstrap is not None or node.log.dissolved is not None:
+            leader = None  # Nobody should join a cluster that does not exist yet, or any more.
+        address = None
+        if leader is not None and leader != node.self_id:
+            address = self._endpoint.address_of(leader)
         return Beacon(
             self._settings.cluster_name,
             self._endpoint.cluster_id,
@@ -125,29 +132,43 @@ class Announcer:
         """Handle a beacon. Return True if its sender is in this cluster or is uninitialized."""
         endpoint = self._endpoint
         own_id = endpoint.cluster_id
-        own_name = beacon.cluster_name == self._settings.cluster_name
-        if not own_name or incoming.peer == self._node.self_id:
+        if beacon.cluster_name != self._settings.cluster_name:
+            return False
+        if incoming.peer == self._node.self_id:
             return False
         if self._dissolving.on_beacon(incoming, beacon, now):
             return False
-        if own_id and beacon.cluster_id not in (0, own_id):
-            self._alarm(incoming, beacon, now)
-            return False
-        if own_id and beacon.cluster_id:
+        if own_id and beacon.cluster_id:  # Both servers belong to a cluster.
+            if beacon.cluster_id != own_id:
+                self._alarm(incoming, beacon, now)
+                return False
             self.histories.on_beacon(incoming, beacon, now, self._notify_foreign_server)
         if not endpoint.connected(incoming.peer):
             endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
         if self.server_list.on_beacon(incoming.peer, beacon, now):
             where = format_address(incoming.address)
             self._log(f"discovered server {beacon.server_name} at {where}", "debug")
-        lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
-        if lost and own_id:
-            endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
-        elif lost or (beacon.leader == 0 and self._node.leader is not None):
-            self._introduce(incoming.address, incoming, now)
-        elif beacon.leader_address is not None and self._node.leader is None:
-            self._introduce(beacon.leader_address, incoming, now)
+        self._help_discovery(incoming, beacon, now, is_initialized=own_id != 0)
         return True
+
+    def _help_discovery(
+        self, incoming: Incoming, beacon: Beacon, now: int, *, is_initialized: bool
+    ) -> None:
+        """Send a beacon at once if the peer or this server is looking for a cluster or a leader."""
+        node = self._node
+        peer_lacks_cluster = beacon.cluster_id == 0
+        peer_lacks_leader = beacon.leader == 0
+        if peer_lacks_cluster or (peer_lacks_leader and node.serving):
+            if is_initialized:
+                # This reply ends the peer's search, so it needs no rate limit.
+                body = encode(self._beacon(now))
+                self._endpoint.send_to(incoming.address, body, now, incoming.seal)
+            else:
+                self._introduce(incoming.address, incoming, now)
+        elif peer_lacks_leader and node.leader is not None:
+            self._introduce(incoming.address, incoming, now)  # The beacon names our leader.
+        elif node.leader is None and beacon.leader_address is not None:
+            self._introduce(beacon.leader_address, incoming, now)  # Approach the peer's leader.
 
     def _introduce(self, address: Address, cause: Incoming, now: int) -> None:
         """Send a beacon to a peer or a leader that this server's address list may lack."""
