@@ -18,6 +18,7 @@ restarts are harmless.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from attrs import frozen
 
@@ -51,26 +52,53 @@ def best_voters(
 
     `members` must contain the leader, all current voters, and the learners that respond.
     """
-    present = tuple(sorted([each.node for each in members if each.votes]))
-    staying = [each for each in members if each.votes and not each.gone and not each.leaving]
-    promotable = [each for each in members if not each.votes and not each.leaving and each.ready]
-    gone = [each for each in members if each.votes and each.gone and not each.leaving]
-    leaving = sum(each.votes and each.leaving for each in members)
-    eligible = [
-        each.node for each in (*_by_priority(staying, leader), *_by_priority(promotable, leader))
-    ]
-    count = odd_voters(len(eligible), voters_max)
-    # When the set shrinks, a healthy learner is preferred to a silent voter.
-    if count < len(present):
-        eligible = [each.node for each in _by_priority([*staying, *promotable], leader)]
-    minimum = min(voters_min, len(present) - leaving)
+    current = tuple(sorted([member.node for member in members if member.votes]))
+    staying, promotable, gone = _candidates(members)
+
+    count = odd_voters(len(staying) + len(promotable), voters_max)
+    if count < len(current):
+        # When the set shrinks, a healthy learner is preferred to a silent voter.
+        ranked = _by_priority([*staying, *promotable], leader)
+    else:
+        # Otherwise the voters come first, so that a short silence costs none its vote.
+        ranked = [*_by_priority(staying, leader), *_by_priority(promotable, leader)]
+
+    # Only an operator's removals may take the set below the minimum.
+    minimum = min(voters_min, len(staying) + len(gone))
     if count < minimum and gone:
-        # Never shrink below the minimum automatically: absent voters keep their votes instead.
-        eligible += [each.node for each in _by_priority(gone, leader)]
-        count = odd_voters(min(len(eligible), len(present)), voters_max)
-    if not eligible:
-        return present
-    return tuple(sorted(eligible[:count]))
+        # The absent voters keep their votes instead, but the set does not grow for them.
+        ranked += _by_priority(gone, leader)
+        count = odd_voters(min(len(ranked), len(current)), voters_max)
+
+    if not ranked:
+        return current  # Every server is leaving, and the set cannot be empty.
+    return tuple(sorted([member.node for member in ranked[:count]]))
+
+
+class _Candidates(NamedTuple):
+    """The servers that may be in the next voter set."""
+
+    staying: list[Member]
+    """The voters that are present."""
+    promotable: list[Member]
+    """The learners that have kept up for a while."""
+    gone: list[Member]
+    """The voters that are not expected to return."""
+
+
+def _candidates(members: Sequence[Member]) -> _Candidates:
+    """Group the members, leaving out those that are leaving and the learners that lag."""
+    candidates = _Candidates(staying=[], promotable=[], gone=[])
+    for member in members:
+        if member.leaving:
+            continue
+        if member.votes and member.gone:
+            candidates.gone.append(member)
+        elif member.votes:
+            candidates.staying.append(member)
+        elif member.ready:
+            candidates.promotable.append(member)
+    return candidates
 
 
 def _by_priority(members: Sequence[Member], leader: NodeId) -> list[Member]:
@@ -82,11 +110,11 @@ def _by_priority(members: Sequence[Member], leader: NodeId) -> list[Member]:
     """
     return sorted(
         members,
-        key=lambda each: (
-            each.node != leader,
-            not each.responsive,
-            not each.healthy,
-            not each.votes,
-            each.node,
+        key=lambda member: (
+            member.node != leader,
+            not member.responsive,
+            not member.healthy,
+            not member.votes,
+            member.node,
         ),
     )

@@ -196,32 +196,25 @@ class Bootstrap:
             self._uninitialized.pop(source, None)
             return self._on_cluster(beacon, now)
         self._forget_at(address, source)
-        if source in self._uninitialized or len(self._uninitialized) < self._limits.servers_max:
-            before = self._uninitialized.get(source)
-            lists_us = self._self_id in beacon.blank_peers
-            if (
-                lists_us
-                and self._abandoned
-                and (before is None or self._self_id not in before.sees)
-            ):
-                # Reset the backoff: that server may have been waiting for another cluster until
-                # now.
-                self._abandoned = 0
-                self._propose_at = min(self._propose_at, now + self._timing.retry_us)
-            is_older = beacon.newest_protocol < min(self._protocol, Since.UNANIMOUS_BOOTSTRAP)
-            self._uninitialized[source] = _UninitializedPeer(
-                beacon.server_name, beacon.expect, beacon.blank_peers, now, address, is_older
-            )
-            if before is None:
-                self._peers_ready_at = now + self._timing.discovery_window_us
-                found = len(self._uninitialized) + 1
-                awaited = f" of {self._expect}" if self._expect else ""
-                return [
-                    LogMessage(
-                        "info", f"found server {beacon.server_name} ({found}{awaited} so far)"
-                    )
-                ]
-        return []
+        known = self._uninitialized.get(source)
+        if known is None and len(self._uninitialized) >= self._limits.servers_max:
+            return []
+        saw_us_before = known is not None and self._self_id in known.sees
+        has_discovered_us = self._self_id in beacon.blank_peers and not saw_us_before
+        if has_discovered_us and self._abandoned:
+            # Reset the backoff: that server may have been waiting for another cluster until now.
+            self._abandoned = 0
+            self._propose_at = min(self._propose_at, now + self._timing.retry_us)
+        is_older = beacon.newest_protocol < min(self._protocol, Since.UNANIMOUS_BOOTSTRAP)
+        self._uninitialized[source] = _UninitializedPeer(
+            beacon.server_name, beacon.expect, beacon.blank_peers, now, address, is_older
+        )
+        if known is not None:
+            return []
+        self._peers_ready_at = now + self._timing.discovery_window_us
+        found = len(self._uninitialized) + 1
+        awaited = f" of {self._expect}" if self._expect else ""
+        return [LogMessage("info", f"found server {beacon.server_name} ({found}{awaited} so far)")]
 
     def _on_cluster(self, beacon: Beacon, now: int) -> list[BootstrapAction]:
         """Handle a beacon from an existing cluster that has our cluster name.
@@ -231,19 +224,29 @@ class Bootstrap:
         from the cluster given as `joins`, which may be the cluster that it belonged to before a
         reset.
         """
-        if self.accepted is not None and self.accepted.cluster_id == beacon.cluster_id:
-            return [ProposalChosen(self.accepted)]
-        silent = now - self._last_contact_at > self._timing.link_idle_us
-        other = beacon.leader and silent and self._existing != self._joins
         if self.accepted is not None:
-            self._existing = self._existing or beacon.cluster_id  # Joined if the proposal fails.
-        elif beacon.cluster_id == self._existing:
+            if self.accepted.cluster_id == beacon.cluster_id:
+                return [ProposalChosen(self.accepted)]
+            if not self._existing:
+                self._existing = beacon.cluster_id  # The server joins it if the proposal fails.
+            return []
+        if beacon.cluster_id == self._existing:
             self._last_contact_at = now
-        elif not self._existing or other:
-            self._existing, self._last_contact_at = beacon.cluster_id, now
-            found = LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")
-            return [found] if self._draft is None else [*self._abandon(now), found]
-        return []
+            return []
+        if self._existing and not self._may_switch_to(beacon, now):
+            return []
+        self._existing = beacon.cluster_id
+        self._last_contact_at = now
+        found = LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")
+        if self._draft is not None:
+            return [*self._abandon(now), found]
+        return [found]
+
+    def _may_switch_to(self, beacon: Beacon, now: int) -> bool:
+        """Return whether to join the beacon's cluster instead of the one discovered earlier."""
+        is_bound = self._existing == self._joins
+        is_long_silent = now - self._last_contact_at > self._timing.link_idle_us
+        return not is_bound and is_long_silent and beacon.leader != 0
 
     def on_incompatible(self, beacon: Beacon, now: int) -> None:
         """Postpone bootstrapping while an incompatible server uses the same cluster name.
@@ -274,30 +277,41 @@ class Bootstrap:
         """
         if proposal.cluster_name != self._cluster_name or not self._well_formed(proposal):
             return []
-        cluster_id, pending = proposal.cluster_id, self._pending
+        cluster_id = proposal.cluster_id
+        pending = self._pending
         if pending is not None and pending.cluster_id == cluster_id:
-            return self._confirm(source, cluster_id) if self._draft is None else []
+            if self._draft is not None:
+                return []  # This server is the proposer, and accepts last.
+            return self._confirm(source, cluster_id)
         if cluster_id in self._rejected:
             return [_rejection(source, cluster_id)]
-        if pending is not None or self._existing not in (0, cluster_id):
-            return self._reject(source, cluster_id)
-        # With the same `expect`, the size can differ only through `voters_max`, which is harmless.
-        peer = self._uninitialized.get(source)
-        checks_size = self._self_id in proposal.ids and not (peer and peer.expect == self._expect)
-        if checks_size and self._expect and len(proposal.voters) != self._odd(self._expect):
+        if pending is not None:
+            return self._reject(source, cluster_id)  # Invariant 1: one proposal at a time.
+        if self._existing not in (0, cluster_id):
+            return self._reject(source, cluster_id)  # Invariant 2: another cluster exists.
+        if self._contradicts_expect(source, proposal):
             # Reject the proposal rather than ignore it, so that its proposer is free to propose
             # again.
-            return [
-                LogMessage(
-                    "warning",
-                    f"rejected a proposal: it has {len(proposal.voters)} voters, but "
-                    f"expect={self._expect} requires {self._odd(self._expect)}",
-                ),
-                *self._reject(source, cluster_id),
-            ]
-        if self._steps_left or self._rejections_full():
+            warning = LogMessage(
+                "warning",
+                f"rejected a proposal: it has {len(proposal.voters)} voters, but "
+                f"expect={self._expect} requires {self._odd(self._expect)}",
+            )
+            return [warning, *self._reject(source, cluster_id)]
+        is_still_listening = self._steps_left > 0
+        if is_still_listening or self._rejections_full():
             return []
         return [*self._accept(proposal, now), *self._confirm(source, cluster_id)]
+
+    def _contradicts_expect(self, source: NodeId, proposal: VoterSet) -> bool:
+        """Return whether a proposal makes this server a voter in a set of an unexpected size."""
+        if not self._expect or self._self_id not in proposal.ids:
+            return False
+        # With the same `expect`, the size can differ only through `voters_max`, which is harmless.
+        peer = self._uninitialized.get(source)
+        if peer is not None and peer.expect == self._expect:
+            return False
+        return len(proposal.voters) != self._odd(self._expect)
 
     def _confirm(self, source: NodeId, cluster_id: int) -> list[BootstrapAction]:
         """Report this server's acceptance, unless `source` might count it toward a mere majority.
@@ -316,13 +330,16 @@ class Bootstrap:
         pending = self._pending
         if pending is None or answer.cluster_id != pending.cluster_id:
             return []
-        if source not in (self._awaited() if answer.accepted else self._asked()):
+        # An acceptance counts once. A voter that has accepted may still report a later failure.
+        may_respond = self._awaited() if answer.accepted else self._asked()
+        if source not in may_respond:
             return []
         self._last_contact_at = now
         if not answer.accepted:
             return self._abandon(now)
         self._agreed.append(source)
         if self._draft is not None and not self._awaited():
+            # All other founders have accepted, so the proposer can now accept too.
             self._draft = None
             self._rejected.remove(pending.cluster_id)
             return self._accept(pending, now)
@@ -334,7 +351,8 @@ class Bootstrap:
             return self._abandon(now)
         if self._existing == cluster_id:
             self._existing = 0
-            self._steps_left, self._propose_at = _WINDOW_STEPS, now + self._step_us
+            self._steps_left = _WINDOW_STEPS
+            self._propose_at = now + self._step_us
             return [
                 LogMessage("info", f"cluster {cluster_id:016x} was dissolved; looking for another")
             ]
@@ -365,6 +383,7 @@ class Bootstrap:
         if self._steps_left and announces:
             self._steps_left -= 1
         if self._steps_left:
+            # After a pause of the process, the next step counts from now, and is not shortened.
             on_time = now - self._propose_at < self._step_us // 2
             self._propose_at = (self._propose_at if on_time else now) + self._step_us
             return []
@@ -388,13 +407,14 @@ class Bootstrap:
             return self._draft.founders
         assert self.accepted is not None
         voters = self.accepted.voters
-        return {NodeId(each.node): each.name for each in voters if each.node != self._self_id}
+        return {NodeId(voter.node): voter.name for voter in voters if voter.node != self._self_id}
 
     def _awaited(self) -> dict[NodeId, str]:
         """Return those of the asked servers that have yet to confirm."""
         return {node: name for node, name in self._asked().items() if node not in self._agreed}
 
     def _offer(self, proposal: VoterSet, now: int) -> list[BootstrapAction]:
+        """Send the pending proposal again, or abandon a draft whose founder has disappeared."""
         self._offer_at = now + self._timing.retry_us
         if chosen := self._check_chosen():
             # This happens to a sole voter that crashed after its acceptance became durable.
@@ -408,6 +428,7 @@ class Bootstrap:
         return [*offers, *self._warn_if_stuck(now)]
 
     def _maybe_propose(self, now: int) -> list[BootstrapAction]:
+        """Propose a cluster if none exists, enough servers are ready, and it is this one's turn."""
         self._propose_at = (
             now + self._timing.retry_us + self._random.randrange(self._timing.retry_us)
         )
@@ -435,7 +456,7 @@ class Bootstrap:
         """Return the servers that count toward `expect`: this one first, and the others by id."""
         expects = {node: self._uninitialized[node].expect for node in sorted(self._uninitialized)}
         expects = {self._self_id: self._expect, **expects}
-        return [node for node, each in expects.items() if each in (0, expect)]
+        return [node for node, its_expect in expects.items() if its_expect in (0, expect)]
 
     def _yields_to(self, node: NodeId, now: int) -> bool:
         """Return whether to leave the proposal to a peer, since rival proposals defeat each other.
@@ -443,11 +464,12 @@ class Bootstrap:
         The lowest id proposes, unless its beacons keep showing that it finds too few servers.
         """
         peer = self._uninitialized[node]
-        found = [each for each in self._eligible(peer.expect) if each in (node, *peer.sees)]
+        found = [server for server in self._eligible(peer.expect) if server in (node, *peer.sees)]
         may_find_more = now < self._peers_ready_at + 4 * self._timing.beacon_unjoined_us
         return node < self._self_id and (may_find_more or len(found) >= peer.expect)
 
     def _propose(self, ids: list[NodeId], now: int) -> list[BootstrapAction]:
+        """Propose a cluster with the voters `ids`. An older peer is a founder only if it votes."""
         founders = {
             node: peer.name
             for node, peer in self._uninitialized.items()
@@ -457,19 +479,22 @@ class Bootstrap:
         voters = tuple(Voter(node, names[node]) for node in sorted(ids))
         cluster_id = ClusterId(self._random.randrange(1, 1 << 63))
         proposal = VoterSet(self._cluster_name, cluster_id, voters)
-        text = "proposing the cluster: " + ", ".join(each.name for each in voters)
+        text = "proposing the cluster: " + ", ".join(voter.name for voter in voters)
         if not founders:
             return [LogMessage("info", text), *self._accept(proposal, now)]
         self._draft = _Draft(proposal, founders)
-        self._rejected.append(cluster_id)
+        self._rejected.append(cluster_id)  # A crash must withdraw the proposal.
         self._last_contact_at = now
         return [LogMessage("info", text), Persist(self.record()), *self._offer(proposal, now)]
 
     def _warn_if_stuck(self, now: int) -> list[BootstrapAction]:
         """Log a warning if bootstrap seems stuck; only an operator can resolve that."""
         waited_us = now - self._last_contact_at
-        full = self._pending is None and not self._existing
-        if now < self._alarm_at or not (full or waited_us > self._timing.link_idle_us):
+        # With nothing to wait for, the only obstacle is a full list of rejections, which is final.
+        is_waiting = self._pending is not None or self._existing != 0
+        if is_waiting and waited_us <= self._timing.link_idle_us:
+            return []
+        if now < self._alarm_at:
             return []
         self._alarm_at = now + self._timing.alarm_us
         seconds = waited_us // 1_000_000
@@ -518,7 +543,8 @@ class Bootstrap:
 
         Only the proposer may do so without proof that the proposal has failed.
         """
-        pending, draft = self._pending, self._draft
+        pending = self._pending
+        draft = self._draft
         assert pending is not None
         if draft is None:
             self._rejected.append(pending.cluster_id)
@@ -528,13 +554,16 @@ class Bootstrap:
         # Rapid retries would fill up the list of rejected proposals.
         doublings = min(max(0, self._abandoned - _ATTEMPTS_WITHOUT_BACKOFF), _DOUBLINGS_MAX)
         self._propose_at = now + self._random.randrange(self._timing.campaign_us << doublings)
-        return [
+        actions: list[BootstrapAction] = [
             LogMessage("info", "not all servers accepted the proposed cluster; starting over"),
             Persist(self.record()),
-            *[_rejection(node, pending.cluster_id) for node in (draft.founders if draft else ())],
         ]
+        if draft is not None:  # The founders that have accepted are free again too.
+            actions += [_rejection(node, pending.cluster_id) for node in draft.founders]
+        return actions
 
     def _check_chosen(self) -> list[BootstrapAction]:
+        """Report the accepted proposal as chosen if all voters have durably accepted it."""
         if self.accepted is None or not self._accepted_durable or self._awaited():
             return []
         return [ProposalChosen(self.accepted)]

@@ -15,13 +15,14 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import define, evolve
 
 from distinv.core.autopilot import Member, best_voters
 from distinv.core.bootstrap import odd_voters
 from distinv.core.events import AdminResult, MembersChanged, VoteChange
+from distinv.core.progress import FollowerProgress
 from distinv.core.quorum import is_quorum
 from distinv.core.readiness import Readiness
 from distinv.core.replica import Replica
@@ -52,6 +53,11 @@ class _VoteRequest:
     """Time at which the server was last notified of its removal."""
 
 
+class _CommitSample(NamedTuple):
+    time: int
+    commit: int
+
+
 class Reconfiguration:
     """Manages the voter set on behalf of a leader, from the leader's first commit until it steps
     down.
@@ -62,8 +68,8 @@ class Reconfiguration:
         self._leader = leader
         self._since = node.now
         self._next_check_at = node.now + node.timing.autopilot_us
-        self._commits = deque([(node.now, node.log.last_index)])
-        """The commit index at each heartbeat of the last second, as (time, index) pairs.
+        self._commits = deque([_CommitSample(node.now, node.log.last_index)])
+        """The commit index at each heartbeat of the last second, oldest first.
 
         A follower is keeping up if it has stored everything that was committed a second ago.
         """
@@ -94,7 +100,8 @@ class Reconfiguration:
         """Add or remove a voter, and respond once a majority of the new set knows about the
         change.
         """
-        node, server = self._node, request.server
+        node = self._node
+        server = request.server
         rejection = self._check_request(server, votes=request.votes)
         if rejection is None and not request.confirmed and self._would_leave_too_few(request):
             rejection = TOO_FEW_VOTERS if self._settled else "not_yet"
@@ -128,7 +135,9 @@ class Reconfiguration:
         self._settle_requests()
 
     def _check_request(self, server: NodeId, *, votes: bool) -> str | None:
-        node, leader = self._node, self._leader
+        """Return the reason why a server cannot be promoted or removed now, or None."""
+        node = self._node
+        leader = self._leader
         if not leader.serving or node.log.dissolved is not None:
             return "no_leader"
         if len(self.requests) >= node.limits.servers_max:
@@ -148,42 +157,47 @@ class Reconfiguration:
         return None
 
     def _check_promotion(self, server: NodeId) -> str | None:
-        maximum, voting = self._node.limits.voters_max, self._voting()
+        """Return the reason why a learner cannot become a voter, or None."""
+        maximum = self._node.limits.voters_max
+        voting = self._voting()
         if server in self._node.damaged:
             return self._damage_error(server)
         if len(voting) >= maximum:
             return f"the cluster already has the maximum of {maximum} voters"
         others = self._others_than(server)
-        if odd_voters(len(others) + 1, maximum) > sum(each.votes for each in others):
-            return None
+        other_voters = [member for member in others if member.votes]
+        if odd_voters(len(others) + 1, maximum) > len(other_voters):
+            return None  # The next voter set has a free seat.
         odd = (
             f"the cluster has {len(voting)} voters, and adding this server would make an even "
             "number. Start another server first, so that both can be promoted"
         )
-        silent = [
-            self._leader.name_of(each.node) for each in others if each.votes and not each.healthy
-        ]
-        if silent:
-            odd += f"; or remove the lagging voter {silent[0]} so that this server can replace it"
+        lagging = [voter.node for voter in other_voters if not voter.healthy]
+        if lagging:
+            name = self._leader.name_of(lagging[0])
+            odd += f"; or remove the lagging voter {name} so that this server can replace it"
         return odd if self._settled else "not_yet"
 
     def _would_leave_too_few(self, request: VoteChange) -> bool:
         """Return whether a removal would leave fewer than `voters_min` voters."""
-        voting, minimum = self._voting(), self._node.limits.voters_min
+        voting = self._voting()
+        minimum = self._node.limits.voters_min
         if request.votes or request.server not in voting or len(voting) < minimum:
             return False
         return odd_voters(len(self._others_than(request.server)), len(voting)) < minimum
 
     def _others_than(self, server: NodeId) -> list[Member]:
+        """Return the members that could vote in future, apart from `server`."""
         return [
-            each
-            for each in self._members()
-            if each.node != server and not each.leaving and not each.gone
+            member
+            for member in self._members()
+            if member.node != server and not member.leaving and not member.gone
         ]
 
     def transfer(self, request_id: int, target: NodeId | None) -> None:
         """Start a leadership transfer. The response is sent when the transfer finishes."""
-        node, leader = self._node, self._leader
+        node = self._node
+        leader = self._leader
         if target == node.self_id:
             node.emit(AdminResult(request_id, True, ""))
             return
@@ -220,8 +234,8 @@ class Reconfiguration:
         requests must be repeated to the next leader, although changes that were already started may
         still take effect.
         """
-        transfer, promised = self._leader.transfer, self._node.promised
-        done = transfer.ordered and promised.node == transfer.target
+        transfer = self._leader.transfer
+        done = transfer.ordered and self._node.promised.node == transfer.target
         for request_id in self._transfers:
             self._node.emit(AdminResult(request_id, done, "" if done else "not_yet"))
         self._transfers.clear()
@@ -248,6 +262,7 @@ class Reconfiguration:
         return len(last) < 2 or last[0] == last[1]
 
     def _voting(self) -> tuple[NodeId, ...]:
+        """Return the latest voter set in the log, whether it is committed or not."""
         current = self._node.membership.current()
         return current.ids if current is not None else ()
 
@@ -255,11 +270,9 @@ class Reconfiguration:
         return self._next_check_at
 
     def on_time(self) -> None:
+        """Do the periodic work. The requests and the autopilot have a slower timer of their own."""
         node = self._node
-        if node.now - self._commits[-1][0] >= node.timing.heartbeat_us:
-            self._commits.append((node.now, node.commit))
-            while self._commits[1][0] <= node.now - node.timing.autopilot_us:
-                self._commits.popleft()
+        self._sample_commit()
         self._report_stored_entries()
         self._append_again()
         if node.now < self._next_check_at:
@@ -267,6 +280,15 @@ class Reconfiguration:
         self._next_check_at = node.now + node.timing.autopilot_us
         self._settle_requests()
         self._run_autopilot()
+
+    def _sample_commit(self) -> None:
+        """Record the commit index once per heartbeat, and keep one sample that is a second old."""
+        node = self._node
+        if node.now - self._commits[-1].time < node.timing.heartbeat_us:
+            return
+        self._commits.append(_CommitSample(node.now, node.commit))
+        while self._commits[1].time <= node.now - node.timing.autopilot_us:
+            self._commits.popleft()
 
     def _report_stored_entries(self) -> None:
         """Emit `MembersChanged` once a follower has stored a voter set.
@@ -282,68 +304,84 @@ class Reconfiguration:
             self.voter_entries_stored = stored
             self._node.emit(MembersChanged())
 
+    def _may_append_voters(self) -> bool:
+        """Return whether a voter entry may be appended. Only one may be uncommitted at a time."""
+        if not self._leader.serving or self._leader.transferring or self.in_progress:
+            return False
+        return self._node.log.dissolved is None  # A dissolved cluster has nothing left to vote on.
+
     def _append_again(self) -> None:
         """Append the latest voter set a second time, as soon as it is committed."""
-        node, leader, current = self._node, self._leader, self._node.membership.current()
-        busy = not leader.serving or leader.transferring or self.in_progress
-        if (
-            not busy
-            and not self._appended_twice
-            and node.log.dissolved is None
-            and current is not None
-        ):
-            leader.append_voters(encode_voters(current))
+        current = self._node.membership.current()
+        if self._may_append_voters() and not self._appended_twice and current is not None:
+            self._leader.append_voters(encode_voters(current))
 
     def _run_autopilot(self) -> None:
         """Propose a better voter set, if there is one."""
-        node, leader = self._node, self._leader
-        if not leader.serving or leader.transferring or self.in_progress:
+        node = self._node
+        if not self._may_append_voters():
             return
-        if node.log.dissolved is not None:
-            return  # A dissolved cluster has nothing left to vote on.
         if node.self_id not in self._voting():
-            leader.transfer.begin(None)  # The previous leader removed this server.
+            self._leader.transfer.begin(None)  # The previous leader removed this server.
             return
         members = self._members()
         best = self._best(members)
         if len(best) < min(node.limits.voters_min, len(self._voting())):
             # The intended replacement for a removed voter has disappeared, so keep that voter.
-            kept = self._unconfirmed - {node.self_id}
-            members = [
-                evolve(each, leaving=False) if each.votes and each.node in kept else each
-                for each in members
-            ]
+            members = [self._without_unconfirmed_removal(member) for member in members]
             best = self._best(members)
-        if node.self_id not in best:
-            # This leader is to be removed. It first makes the change that the other servers need,
-            # since some of them may be leaving too. It then transfers leadership to a server that
-            # is staying, which removes it. If only one voter remains, the other server takes over
-            # as soon as the change is committed.
-            own, *others = members
-            with_leader = self._best([evolve(own, leaving=False), *others])
-            staying = [
-                peer for peer in leader.transfer.successors() if not self.wants_to_leave(peer)
-            ]
-            successor = leader.transfer.best_successor(staying)
-            helps = with_leader != self._voting() and not all(map(self.is_leaving, with_leader))
-            if not helps and successor is not None:
-                if node.now < leader.leavers_known_at:
-                    # The successor may also be leaving and not have informed this leader yet. The
-                    # two would then transfer leadership back and forth forever.
-                    self._next_check_at = leader.leavers_known_at
-                    return
-                leader.transfer.begin(successor)
-                return
-            best = with_leader if helps else best
-        fewer = len(best) < len(self._voting())
-        if fewer and self._readiness.testing:
+        if node.self_id in best:
+            self._move_toward(best)
+        else:
+            self._prepare_own_removal(members, best)
+
+    def _without_unconfirmed_removal(self, member: Member) -> Member:
+        """Return a member as staying if it is another voter whose removal was not confirmed."""
+        is_other_voter = member.votes and member.node != self._node.self_id
+        if is_other_voter and member.node in self._unconfirmed:
+            return evolve(member, leaving=False)
+        return member
+
+    def _prepare_own_removal(self, members: list[Member], best: tuple[NodeId, ...]) -> None:
+        """Take the next step toward `best`, a voter set without this leader.
+
+        The leader first makes the change that the other servers need, since some of them may be
+        leaving too. It then transfers leadership to a server that is staying, which removes it.
+        """
+        leader = self._leader
+        own, *others = members
+        with_leader = self._best([evolve(own, leaving=False), *others])
+        has_staying_voter = any(not self.is_leaving(voter) for voter in with_leader)
+        if with_leader != self._voting() and has_staying_voter:
+            self._move_toward(with_leader)
+            return
+        staying = [peer for peer in leader.transfer.successors() if not self.wants_to_leave(peer)]
+        successor = leader.transfer.best_successor(staying)
+        if successor is None:
+            # No voter can take over yet. A new one does so as soon as the change is committed.
+            self._move_toward(best)
+        elif self._node.now < leader.leavers_known_at:
+            # The successor may also be leaving and not have informed this leader yet. The two
+            # would then transfer leadership back and forth forever.
+            self._next_check_at = leader.leavers_known_at
+        else:
+            leader.transfer.begin(successor)
+
+    def _move_toward(self, voters: tuple[NodeId, ...]) -> None:
+        """Propose a voter set if it is new and its servers prove ready. Otherwise, wait."""
+        node = self._node
+        current = self._voting()
+        shrinks = len(voters) < len(current)
+        if voters == current:
+            self._readiness.forget()
+        elif shrinks and self._readiness.testing:
+            # The replacement is still performing its test write.
             self._next_check_at = node.now + node.timing.heartbeat_us
-            return  # The replacement is still performing its test write.
-        if best == self._voting() or (fewer and not self._settled):
+        elif shrinks and not self._settled:
+            self._readiness.forget()  # A replacement may not have discovered this leader yet.
+        elif self._readiness.probe(voters, current):
             self._readiness.forget()
-        elif self._readiness.probe(best, self._voting()):
-            self._readiness.forget()
-            self._propose(best)
+            self._propose(voters)
         else:
             self._next_check_at = node.now + node.timing.heartbeat_us
 
@@ -363,34 +401,49 @@ class Reconfiguration:
         return node.now - self._since > 4 * node.timing.beacon_unjoined_us
 
     def _members(self) -> list[Member]:
-        node, leader = self._node, self._leader
-        voting, timing = self._voting(), node.timing
+        """Return the autopilot's input: this leader first, then the voters and usable learners."""
+        node = self._node
+        leader = self._leader
+        voting = self._voting()
         members = [
             Member(node.self_id, node.self_id in voting, leaving=self.is_leaving(node.self_id))
         ]
-        wanted = [request.server for request in self.requests if request.votes]
-        replacing = any(self.is_leaving(peer) or leader.is_replaced(peer) for peer in voting)
         for peer in sorted({*voting, *leader.peers} - {node.self_id}):
             progress = leader.progress_of(peer)
-            votes = peer in voting
             assert progress is not None, "the leader has no progress record for a voter"
-            silent_us = node.now - progress.last_heard
-            if not votes and (silent_us > timing.quorum_us or peer in node.damaged):
-                continue
-            keeps_up = progress.verified >= self._commits[0][1]
-            settled_us = 0 if replacing or peer in wanted else timing.promote_after_us
-            members.append(
-                Member(
-                    peer,
-                    votes,
-                    gone=silent_us > timing.evict_after_us or leader.is_replaced(peer),
-                    responsive=leader.reaches(peer),
-                    healthy=leader.reaches(peer) and keeps_up,
-                    ready=progress.streams_for_us(node.now) >= settled_us and keeps_up,
-                    leaving=self.is_leaving(peer) or (not votes and self._abstains(peer)),
-                )
-            )
+            votes = peer in voting
+            is_usable = leader.reaches(peer) and peer not in node.damaged
+            if votes or is_usable:
+                members.append(self._describe(peer, progress, votes=votes))
         return members
+
+    def _describe(self, peer: NodeId, progress: FollowerProgress, *, votes: bool) -> Member:
+        """Return the autopilot's view of another server."""
+        node = self._node
+        leader = self._leader
+        is_long_silent = node.now - progress.last_heard > node.timing.evict_after_us
+        is_responsive = leader.reaches(peer)
+        keeps_up = progress.verified >= self._commits[0].commit
+        has_passed_probation = progress.streams_for_us(node.now) >= self._probation_us(peer)
+        stays_learner = not votes and self._abstains(peer)
+        return Member(
+            peer,
+            votes,
+            gone=is_long_silent or leader.is_replaced(peer),
+            responsive=is_responsive,
+            healthy=is_responsive and keeps_up,
+            ready=has_passed_probation and keeps_up,
+            leaving=self.is_leaving(peer) or stays_learner,
+        )
+
+    def _probation_us(self, learner: NodeId) -> int:
+        """Return how long a learner must have kept up before it is promoted."""
+        if any(request.votes and request.server == learner for request in self.requests):
+            return 0  # An operator is waiting for the promotion.
+        for voter in self._voting():
+            if self.is_leaving(voter) or self._leader.is_replaced(voter):
+                return 0  # The cluster needs a replacement now.
+        return self._node.timing.promote_after_us
 
     def is_leaving(self, server: NodeId) -> bool:
         """Return whether this leader has accepted a request to remove the server."""
@@ -410,12 +463,16 @@ class Reconfiguration:
         may not know about the removal. Every learner is therefore left out until it reports that it
         may vote, or until an operator asks to promote it.
         """
+        is_promotion_requested = self._requested_votes.get(server) is True
         progress = self._leader.progress_of(server)
-        may = progress is not None and progress.abstains is not False
-        return may and not self._requested_votes.get(server)
+        if progress is None or is_promotion_requested:
+            return False
+        return progress.abstains is not False  # None means that the learner has not said yet.
 
     def _propose(self, voters: tuple[NodeId, ...]) -> None:
-        node, leader = self._node, self._leader
+        """Append a new voter set, with the servers' names, and log the change."""
+        node = self._node
+        leader = self._leader
         current = node.membership.current()
         assert current is not None
         names = {voter.node: voter.name for voter in current.voters}
@@ -425,15 +482,23 @@ class Reconfiguration:
         chosen = VoterSet(
             current.cluster_name,
             current.cluster_id,
-            tuple([Voter(each, names.get(each) or leader.name_of(each)) for each in voters]),
+            tuple([Voter(voter, names.get(voter) or leader.name_of(voter)) for voter in voters]),
         )
-        before, after = set(self._voting()), set(voters)
-        added = [leader.name_of(each) for each in sorted(after - before)]
-        removed = [node.name_of(each) for each in sorted(before - after)]
-        words = [f"adding {', '.join(added)}"] if added else []
-        words += [f"removing {', '.join(removed)}"] if removed else []
-        node.log_message(f"proposing a new set of {len(voters)} voters: {'; '.join(words)}")
+        node.log_message(f"proposing a new set of {len(voters)} voters: {self._changes_to(voters)}")
         leader.append_voters(encode_voters(chosen))
+
+    def _changes_to(self, voters: tuple[NodeId, ...]) -> str:
+        """Describe how a voter set differs from the latest one."""
+        before = set(self._voting())
+        after = set(voters)
+        added = [self._leader.name_of(server) for server in sorted(after - before)]
+        removed = [self._node.name_of(server) for server in sorted(before - after)]
+        changes = []
+        if added:
+            changes.append(f"adding {', '.join(added)}")
+        if removed:
+            changes.append(f"removing {', '.join(removed)}")
+        return "; ".join(changes)
 
     # --- pending requests ---------------------------------------------------------------------
 
@@ -442,23 +507,30 @@ class Reconfiguration:
         self._settle_requests()
 
     def _settle_requests(self) -> None:
+        """Answer the requests that are fulfilled or overdue, and remind the removed servers."""
         node = self._node
         for request in list(self.requests):
-            decided = (
-                request.server in self._voting()
-            ) is request.votes and self._is_known_committed()
-            done = decided and (request.votes or not self._unaware_of_removal(request.server))
-            if done or node.now >= request.until:
+            is_voter = request.server in self._voting()
+            is_decided = is_voter == request.votes and self._is_known_committed()
+            must_notify = is_decided and not is_voter and self._unaware_of_removal(request.server)
+            if is_decided and not must_notify:
+                self._grant(request)
+            elif node.now >= request.until:
                 self.requests.remove(request)
-                if done and request.server == node.self_id and not request.votes:
-                    # No other server will notify the leader of its own removal.
-                    node.abstain(node.voters_index)
-                elif done and request.stop:
-                    node.send(request.server, Removed(True, node.voters_index))
-                node.emit(AdminResult(request.request_id, done, "" if done else "not_yet"))
-            elif decided and node.now - request.notified_at >= node.timing.heartbeat_us:
+                node.emit(AdminResult(request.request_id, False, "not_yet"))
+            elif must_notify and node.now - request.notified_at >= node.timing.heartbeat_us:
                 request.notified_at = node.now
                 node.send(request.server, Removed(request.stop, node.voters_index))
+
+    def _grant(self, request: _VoteRequest) -> None:
+        """Report that a request is fulfilled, and let a server that asked to leave stop."""
+        node = self._node
+        self.requests.remove(request)
+        if request.server == node.self_id and not request.votes:
+            node.abstain(node.voters_index)  # No other server notifies the leader of its removal.
+        elif request.stop:
+            node.send(request.server, Removed(True, node.voters_index))
+        node.emit(AdminResult(request.request_id, True, ""))
 
     def _unaware_of_removal(self, server: NodeId) -> bool:
         """Return whether a removed server is reachable but does not know of its removal yet.
@@ -490,5 +562,6 @@ class Reconfiguration:
         request.
         """
         self._settle_requests()
-        if peer not in self._voting() and not any(each.server == peer for each in self.requests):
+        has_open_request = any(request.server == peer for request in self.requests)
+        if peer not in self._voting() and not has_open_request:
             self._requested_votes.pop(peer, None)
