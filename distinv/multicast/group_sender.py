@@ -74,6 +74,25 @@ class _GroupSegment(msgspec.Struct):
     """Time of the last retransmission to the group."""
 
 
+class _MessageEnd(msgspec.Struct):
+    """Relates a message, which the core acknowledges, to the segments that carry it."""
+
+    message: int
+    next_segment: int
+    """Number of the first segment after the message."""
+
+
+class _Exclusion(msgspec.Struct, frozen=True):
+    """The record of a peer that was too slow for the group."""
+
+    times: int = 0
+    until: int = 0
+    """End of the latest exclusion."""
+
+
+_NEVER_EXCLUDED = _Exclusion()
+
+
 @define
 class _Member:
     """A peer that has been invited to the stream with a `BEGIN` frame."""
@@ -88,7 +107,9 @@ class _Member:
     hears: bool = True
     """Whether the member has responded to a probe since it was last dropped from the group."""
     ready: bool = False
+    """Whether the member hears the group and has caught up, so that it may be grouped."""
     grouped: bool = False
+    """Whether the member receives its segments by multicast, and not over its link."""
 
 
 class GroupSender:
@@ -116,14 +137,13 @@ class GroupSender:
         self._next = 0
         self._messages = 0
         """Number of calls of `send`."""
-        self._ends: deque[tuple[int, int]] = deque()
-        """One pair for each message in `_kept`: the message number, and the number of the first
-        segment after the message.
-        """
-        self._timed = (0, 0)
-        """Number and send time of the message that is used to measure the acknowledgement delay."""
+        self._ends: deque[_MessageEnd] = deque()
+        """The end of each message in `_kept`."""
+        self._timed_message = 0
+        """Number of the message that is used to measure the acknowledgement delay."""
+        self._timed_since = 0
         self._timed_by: dict[NodeId, None] = {}
-        """The members that have not yet acknowledged the message in `_timed`."""
+        """The members that have not yet acknowledged the timed message."""
         self._smoothed_us = 0
         """Moving average of the time that an acknowledgement takes to arrive when nothing is lost.
         This includes the peer's disk write.
@@ -138,8 +158,7 @@ class GroupSender:
         self._probes = 0
         """Number of probes sent since the last response from any peer."""
         self._probe_at = 0
-        self._exclusions: dict[NodeId, tuple[int, int]] = {}
-        """Maps each excluded peer to (number of exclusions, end of the current exclusion)."""
+        self._exclusions: dict[NodeId, _Exclusion] = {}
         self._logged_working: bool | None = None
         """Whether multicast was working according to the last log message. None means that nothing
         has been logged yet.
@@ -148,6 +167,7 @@ class GroupSender:
     # --- sending ------------------------------------------------------------------------------
 
     def send(self, peers: Sequence[NodeId], body: bytes, now: int) -> list[MulticastAction]:
+        """Send a message to `peers`, each by the path that its state calls for."""
         actions: list[MulticastAction] = []
         self._messages += 1
         audience = tuple(peers)
@@ -162,6 +182,7 @@ class GroupSender:
             self._queue(body, actions, now)
             self._pump(actions, now)
             if self._bytes - self._acked_bytes > self._limits.link_queue_bytes // 2:
+                # Give up on the group while the links can still take the whole backlog.
                 self._serve_over_links(self._grouped, actions, now)
         elif self._direct:
             frame = encode_frame(LAST, self._stream, self._next, body)
@@ -182,9 +203,12 @@ class GroupSender:
             self._kept.append(_GroupSegment(frame, self._bytes))
             for peer in self._direct:
                 actions.append(Unicast(peer, frame))
-        self._ends.append((self._messages, self._next))
-        if not self._timed_by or now - self._timed[1] > self._timing.quorum_us:
-            self._timed, self._timed_by = (self._messages, now), dict.fromkeys(self._grouped)
+        self._ends.append(_MessageEnd(self._messages, self._next))
+        if not self._timed_by or now - self._timed_since > self._timing.quorum_us:
+            # The last measurement is complete, or a member is not going to complete it.
+            self._timed_message = self._messages
+            self._timed_since = now
+            self._timed_by = dict.fromkeys(self._grouped)
         if self._next_check_at is None:
             self._next_check_at = now + self._timeout_us
             for peer in self._grouped:
@@ -196,14 +220,15 @@ class GroupSender:
 
         The slowest multicast receiver determines how much room the window has.
         """
-        limits, kept, base = self._limits, self._kept, self._base
+        limits = self._limits
         while self._sent < self._next:
-            segment = kept[self._sent - base]
-            in_flight = self._sent - base
-            if in_flight and (
+            in_flight = self._sent - self._base
+            segment = self._kept[in_flight]
+            exceeds_window = (
                 in_flight >= limits.link_window_fragments
                 or segment.end - self._acked_bytes > limits.link_window_bytes
-            ):
+            )
+            if exceeds_window and in_flight > 0:  # One segment may always be sent.
                 if self._window_full_at is None:
                     self._window_full_at = now
                     self._next_check_at = now + self._timing.link_ack_us
@@ -217,10 +242,11 @@ class GroupSender:
     def _change_audience(
         self, audience: tuple[NodeId, ...], actions: list[MulticastAction], now: int
     ) -> None:
+        """Adopt the core's new recipients. If too few remain for a group, all members leave."""
         self._audience = audience
-        self._probes, self._probe_at = 0, 0
+        self._restart_probing(0)
         self._exclusions = {
-            peer: rest for peer, rest in self._exclusions.items() if peer in audience
+            peer: exclusion for peer, exclusion in self._exclusions.items() if peer in audience
         }
         staying = audience if len(audience) >= GROUPED_MIN else ()
         self._leave([peer for peer in self._members if peer not in staying], actions, now)
@@ -228,7 +254,7 @@ class GroupSender:
     def lose(self, peer: NodeId, now: int) -> list[MulticastAction]:
         """Drop a peer whose link was reset, without resending its segments in flight."""
         actions: list[MulticastAction] = []
-        self._probes, self._probe_at = 0, 0
+        self._restart_probing(0)
         member = self._members.get(peer)
         if member is not None:
             member.grouped = False
@@ -287,7 +313,7 @@ class GroupSender:
         while self._base < least:
             self._acked_bytes = self._kept.popleft().end
             self._base += 1
-        while self._ends and self._ends[0][1] <= least:
+        while self._ends and self._ends[0].next_segment <= least:
             self._ends.popleft()
         self._sent = max(self._sent, self._base)
         if self._base == self._next:
@@ -301,6 +327,11 @@ class GroupSender:
         self._window_full_at = self._next_check_at = None
 
     # --- probing ------------------------------------------------------------------------------
+
+    def _restart_probing(self, first_at: int) -> None:
+        """Reset the backoff, and probe with the first message from the time `first_at` on."""
+        self._probes = 0
+        self._probe_at = first_at
 
     def _probe(self, actions: list[MulticastAction], now: int) -> None:
         """Send a probe to the group, unless all peers are already served through it."""
@@ -317,7 +348,7 @@ class GroupSender:
         self._probes += 1
         doublings = min(max(self._probes - PROBES, 0), _DOUBLINGS_MAX)
         self._probe_at = now + (self._timing.retry_us << doublings)
-        if self._probes > PROBES and not any(each.hears for each in self._members.values()):
+        if self._probes > PROBES and not any(member.hears for member in self._members.values()):
             self._warn_once(_NO_ANSWER, actions)
 
     def _warn_once(self, text: str, actions: list[MulticastAction]) -> None:
@@ -326,59 +357,73 @@ class GroupSender:
             actions.append(LogMessage(f"{text}; sending to each server over its own link instead"))
 
     def on_response(self, source: NodeId, frame: Frame, now: int) -> list[MulticastAction]:
-        """Handle an `ACK` or `HEARD` frame."""
+        """Handle an `ACK` or `HEARD` frame. Both tell how far a member has received the stream."""
         actions: list[MulticastAction] = []
         member = self._members.get(source)
         if frame.kind == HEARD and source in self._audience:
-            excluded = self._exclusions.get(source, (0, 0))[1] > now
-            if member is None and len(self._audience) >= GROUPED_MIN:
+            self._on_heard(source, actions, now)
+        if member is None:
+            return actions  # The peer was a stranger when it sent the frame.
+        if frame.stream != self._stream or frame.number > self._next:
+            return actions  # The frame concerns an earlier stream, or segments that do not exist.
+        if member.grouped:
+            self._on_progress(member, frame.number, actions, now)
+            if frame.content:  # The member lists the segments that it lacks.
+                self._timed_by.pop(source, None)  # A loss would distort the measured delay.
+                self._repair(source, frame.content, actions, now)
+        elif member.hears and not member.ready and self._next - frame.number <= CAUGHT_UP:
+            self._on_caught_up(member, actions, now)
+        return actions
+
+    def _on_heard(self, source: NodeId, actions: list[MulticastAction], now: int) -> None:
+        """Handle a peer's proof that it receives multicasts. A stranger becomes a member."""
+        member = self._members.get(source)
+        if member is None:
+            if len(self._audience) >= GROUPED_MIN:
                 self._members[source] = _Member()
                 actions.append(Unicast(source, encode_frame(BEGIN, self._stream, self._next)))
                 self._arrange(actions, now)
-            elif member is not None and not excluded:
-                member.hears = True
-        if member is None or frame.stream != self._stream or frame.number > self._next:
-            return actions
-        if member.grouped:
-            self._on_progress(member, frame.number, actions, now)
-            if frame.content:
-                self._timed_by.pop(source, None)
-                self._repair(source, frame.content, actions, now)
-        elif member.hears and not member.ready and self._next - frame.number <= CAUGHT_UP:
-            member.ready = True
-            self._arrange(actions, now)
-            self._probes = 0
-            if self._grouped and not self._logged_working:
-                self._logged_working = True
-                actions.append(
-                    LogMessage("sending each batch once, to the cluster's multicast group", "info")
-                )
-        return actions
+        elif now >= self._exclusions.get(source, _NEVER_EXCLUDED).until:
+            member.hears = True
+
+    def _on_caught_up(self, member: _Member, actions: list[MulticastAction], now: int) -> None:
+        """Let a member receive by multicast, as soon as enough members are ready for that."""
+        member.ready = True
+        self._arrange(actions, now)
+        self._probes = 0
+        if self._grouped and not self._logged_working:
+            self._logged_working = True
+            actions.append(
+                LogMessage("sending each batch once, to the cluster's multicast group", "info")
+            )
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> list[MulticastAction]:
         """Record that the peer has received the first `count` messages."""
         actions: list[MulticastAction] = []
         member = self._members.get(peer)
-        if peer in self._timed_by and count >= self._timed[0]:
+        if peer in self._timed_by and count >= self._timed_message:
             del self._timed_by[peer]
-            self._smoothed_us += (now - self._timed[1] - self._smoothed_us) // 8
+            delay_us = now - self._timed_since
+            self._smoothed_us += (delay_us - self._smoothed_us) // 8
         if member is not None and member.grouped:
-            number = 0
-            for message, end in self._ends:
-                if message > count:
+            next_segment = 0
+            for end in self._ends:
+                if end.message > count:
                     break
-                number = end
-            self._on_progress(member, number, actions, now)
+                next_segment = end.next_segment
+            self._on_progress(member, next_segment, actions, now)
         return actions
 
     def _on_progress(
         self, member: _Member, number: int, actions: list[MulticastAction], now: int
     ) -> None:
+        """Record that a member has all segments below `number`, which may open the window."""
         if number <= member.acked:
             return
-        before, member.acked = member.acked, number
+        was_slowest = member.acked == self._base
+        member.acked = number
         member.progressed_at = now
-        if before == self._base:
+        if was_slowest:
             self._free()
             if self._sent < self._next:
                 self._pump(actions, now)
@@ -432,11 +477,13 @@ class GroupSender:
             self._pump(actions, now)
         if self._next_check_at is not None:
             timeout_us = self._timeout_us
-            since = [(self._members[peer].progressed_at, peer) for peer in self._grouped]
-            late = [peer for at, peer in since if now - at >= timeout_us]
+            progressed_at = {peer: self._members[peer].progressed_at for peer in self._grouped}
+            late = [peer for peer in self._grouped if now - progressed_at[peer] >= timeout_us]
             if late:
                 self._poll(late, actions)
-            self._next_check_at = (now if late else min(since)[0]) + timeout_us
+                self._next_check_at = now + timeout_us
+            else:
+                self._next_check_at = min(progressed_at.values()) + timeout_us
         return actions
 
     @property
@@ -488,12 +535,13 @@ class GroupSender:
         for peer in slow:
             member = self._members[peer]
             member.ready = member.hears = False
-            times, until = self._exclusions.get(peer, (0, 0))
-            if now - until > self._timing.retry_us << _DOUBLINGS_MAX:
+            last = self._exclusions.get(peer, _NEVER_EXCLUDED)
+            times = last.times
+            if now - last.until > self._timing.retry_us << _DOUBLINGS_MAX:
                 times = 0  # The last exclusion was long ago.
             exclusion_us = self._timing.retry_us << min(EXCLUSION_DOUBLINGS + times, _DOUBLINGS_MAX)
-            self._exclusions[peer] = (times + 1, now + exclusion_us)
-            self._probes, self._probe_at = 0, now + exclusion_us
+            self._exclusions[peer] = _Exclusion(times + 1, now + exclusion_us)
+            self._restart_probing(now + exclusion_us)
         self._arrange(actions, now)
 
     def check(self) -> None:

@@ -163,11 +163,14 @@ class Endpoint:
                 return []
             if header.fingerprint == self._fingerprint:
                 seal = reply_seal = self._seal
-                body_offset, claims = HEADER_BYTES, None
+                body_offset = HEADER_BYTES
+                claims = None
             else:
                 found = self._find_untrusted(header, data[HEADER_BYTES:], address, now)
-                seal, reply_seal = found.seal, found.reply_seal
-                body_offset, claims = HEADER_BYTES + found.body_offset, found.claims
+                seal = found.seal
+                reply_seal = found.reply_seal
+                body_offset = HEADER_BYTES + found.body_offset
+                claims = found.claims
                 if found.sender != header.sender:
                     header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
@@ -188,17 +191,24 @@ class Endpoint:
         claims: Claims | None,
         now: int,
     ) -> list[Incoming]:
-        """Handle an authenticated datagram, which may be stale or misdirected."""
-        sender, cluster_id = header.sender, header.cluster_id
+        """Handle an authenticated datagram, which may be stale or misdirected.
+
+        Return the messages that it completes. Anything unusual is left to the slow path.
+        """
+        sender = header.sender
+        cluster_id = header.cluster_id
         peer = self._peers.get(sender)
+        # A process without a cluster has the id 0, and may talk to any cluster.
         is_foreign = cluster_id != self.cluster_id and 0 not in (cluster_id, self.cluster_id)
         if peer is None or is_foreign or sender == self.self_id:
             arrival = Arrival(header, chunks, address, seal, claims, is_foreign)
             if not self._slow_path.admits(arrival, self.self_id, now):
                 return arrival.unordered()
             peer = self._add(sender, now)
-        known = peer.handshake.boot == header.sender_boot
-        if known:
+
+        # Only the process that completed the handshake has counters that can expose a replay.
+        is_adopted = peer.handshake.boot == header.sender_boot
+        if is_adopted:
             if not peer.handshake.seen.accept(header.counter):
                 raise BadDatagram("replay")
             peer.seen_at = now
@@ -206,27 +216,27 @@ class Endpoint:
                 peer.seal = seal
             self._peers.move_to_end(sender)
         self._touched[sender] = peer
-        if (
-            known
-            and header.receiver_boot == self.boot
-            and address == peer.address
-            and not (chunks and type(chunks[0]) is Hello)
-        ):
+
+        is_on_link = is_adopted and header.receiver_boot == self.boot and address == peer.address
+        is_handshake = chunks and type(chunks[0]) is Hello
+        if is_on_link and not is_handshake:
             peer.seen_here_at = now
         else:
             arrival = Arrival(header, chunks, address, seal, claims)
-            if (unordered := self._slow_path.handle(peer, arrival, now)) is not None:
+            unordered = self._slow_path.handle(peer, arrival, now)
+            if unordered is not None:
                 return unordered
+
         bodies: list[bytes] = []
-        if not peer.take(chunks, now, bodies):
+        can_read_our_stream = peer.take(chunks, now, bodies)
+        if not can_read_our_stream:
             peer.restart_sender()
             self._notices.on_reset(peer.id, "refused")
-        if not bodies:
-            return []
-        return [
-            Incoming(sender, address, body, True, False, cluster_id, True, seal, claims)
-            for body in bodies
-        ]
+        messages = []
+        for body in bodies:
+            message = Incoming(sender, address, body, True, False, cluster_id, True, seal, claims)
+            messages.append(message)
+        return messages
 
     # --- sending ----------------------------------------------------------------------------
 
@@ -359,43 +369,59 @@ class Endpoint:
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
         """Return the datagrams to send now, at most one link window per peer."""
-        out, self._notices.replies = self._notices.replies, []
+        out = self._notices.replies
+        self._notices.replies = []
         if self._by_address:
-            strays, self._by_address = self._by_address, {}
-            for (address, seal), chunks in strays.items():
-                bodies = packed(chunks, self._room_bytes)
-                out += [(address, self._datagram(0, body, seal)) for body in bodies]
+            self._flush_by_address(out)
         if self._touched:
-            touched, self._touched = self._touched, {}
-            for peer in touched.values():
-                if peer.hello_at <= now:
-                    peer.retry_handshake(now)
-                if peer.pending_hello is not None:
-                    self._send_separate_hello(peer, out)
-                if peer.suspended and not peer.urgent and peer.pending_hello is None:
-                    self._timers.pop(peer.id, None)
-                    continue
-                peer_address, boot = peer.address, peer.handshake.boot
-                if boot and peer_address is not None and peer.wake_at <= now:
-                    if peer.path.unproven:
-                        self._probe_path(peer, peer_address, now, out)
-                    for body in peer.flush(now):
-                        out.append((peer_address, self._datagram(boot, body, peer.seal)))
-                at = peer.wake_at if boot else peer.hello_at
-                if at < NEVER:
-                    self._timers[peer.id] = at
-                else:
-                    self._timers.pop(peer.id, None)
-            self._soonest = min(self._timers.values(), default=NEVER)
+            self._flush_peers(now, out)
         if out:
             self.stats.sent_datagrams += len(out)
             for _, data in out:
                 self.stats.sent_bytes += len(data)
         return out
 
+    def _flush_by_address(self, out: list[tuple[Address, bytes]]) -> None:
+        """Pack the messages of `send_to` into datagrams that any process may accept."""
+        queued = self._by_address
+        self._by_address = {}
+        for (address, seal), chunks in queued.items():
+            for body in packed(chunks, self._room_bytes):
+                out.append((address, self._datagram(0, body, seal)))
+
+    def _flush_peers(self, now: int, out: list[tuple[Address, bytes]]) -> None:
+        """Collect the datagrams of the peers that have had activity, and reset their timers."""
+        touched = self._touched
+        self._touched = {}
+        for peer in touched.values():
+            if peer.hello_at <= now:
+                peer.retry_handshake(now)
+            if peer.pending_hello is not None:
+                self._send_separate_hello(peer, out)
+            if peer.suspended and not peer.urgent and peer.pending_hello is None:
+                self._timers.pop(peer.id, None)  # The peer's next datagram resumes the link.
+                continue
+            boot = peer.handshake.boot
+            if not boot:
+                due_at = peer.hello_at  # Messages wait until the handshake is complete.
+            else:
+                address = peer.address
+                if address is not None and peer.wake_at <= now:
+                    if peer.path.unproven:
+                        self._probe_path(peer, address, now, out)
+                    for body in peer.flush(now):
+                        out.append((address, self._datagram(boot, body, peer.seal)))
+                due_at = peer.wake_at
+            if due_at < NEVER:
+                self._timers[peer.id] = due_at
+            else:
+                self._timers.pop(peer.id, None)
+        self._soonest = min(self._timers.values(), default=NEVER)
+
     def _probe_path(
         self, peer: Peer, address: Address, now: int, out: list[tuple[Address, bytes]]
     ) -> None:
+        """Send any probe that is due, to find out whether full-size datagrams reach the peer."""
         probe = peer.take_probe(now)
         if probe is None:
             return
@@ -410,6 +436,7 @@ class Endpoint:
             out.append((pending_hello.address, data))
 
     def _datagram(self, receiver_boot: int, body: bytes, seal: Seal | None = None) -> bytes:
+        """Encrypt `body` for the process with this boot id, or for any process if that is 0."""
         seal = seal or self._seal
         self._counter += 1
         header = encode_plain_header(
@@ -420,15 +447,16 @@ class Endpoint:
     def deadline(self) -> int | None:
         """Return the time at which to call `on_deadline`. Only valid after `flush`."""
         soonest = self._soonest
-        for peer in self._peers.values():
+        for peer in self._peers.values():  # Only the first matters: it has been silent longest.
             idle_at = peer.seen_at + self._timing.link_idle_us
             return idle_at if idle_at < soonest else soonest
         return None
 
     def on_deadline(self, now: int) -> None:
         """Run the timers that are due and drop idle peers. Call `flush` afterwards."""
-        for id in [id for id, at in self._timers.items() if at <= now]:
-            peer = self._peers[id]
+        due = [peer_id for peer_id, due_at in self._timers.items() if due_at <= now]
+        for peer_id in due:
+            peer = self._peers[peer_id]
             reliable = peer.address is not None and self.is_reliable(peer.address)
             peer.on_deadline(now, reliable=reliable)
             self._touched[peer.id] = peer
@@ -498,7 +526,8 @@ class Endpoint:
     def key_prints(self) -> tuple[bytes, ...]:
         """Fingerprints of the accepted cluster keys; empty if there is no key."""
         prints = [seal.key_print for seal in (self._seal, *self._others)]
-        return tuple([each for each in prints if any(each)])
+        # The seal of a cluster without a key has a fingerprint of zeros.
+        return tuple([key_print for key_print in prints if any(key_print)])
 
     def connected_peers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
         """Return (id, address, key fingerprint, last-seen time) for each connected peer."""

@@ -49,43 +49,58 @@ def load_secret(
     if value is None or isinstance(value, Credential):
         return value
     if isinstance(value, bytes):
-        if is_credential(value):
-            return read_credential(value, "the given bytes")
-        if len(value) != KEY_BYTES:
-            raise ConfigError(f"a cluster key must be {KEY_BYTES} bytes long, not {len(value)}")
-        return value
+        return _secret_from_bytes(value)
     if value == "":
         raise ConfigError("the key file name is empty; check --key and DISTINV_KEY")
-    path = os.fspath(value)
+    return _secret_from_file(value)
+
+
+def _secret_from_bytes(value: bytes) -> bytes | Credential:
+    if is_credential(value):
+        return read_credential(value, "the given bytes")
+    if len(value) != KEY_BYTES:
+        raise ConfigError(f"a cluster key must be {KEY_BYTES} bytes long, not {len(value)}")
+    return value
+
+
+def _secret_from_file(name: str | os.PathLike[str]) -> bytes | Credential:
+    """Read a key or a credential from a file, and warn if other users could read it too."""
+    path = os.fspath(name)
     try:
         with open(path, "rb") as file:
             content = file.read(_FILE_BYTES_MAX)
             mode = os.fstat(file.fileno()).st_mode
     except OSError as error:
-        if is_credential(os.fsencode(value)):
-            raise ConfigError(
-                "expected a file path, but got a credential; other users could read a "
-                "credential that is passed this way, so save it in a file that only you can "
-                "read, and pass the path"
-            ) from None
-        if len(str(value)) != KEY_BYTES and _decode_key(os.fsencode(value)) is not None:
-            raise ConfigError(
-                "expected a file path, but got a cluster key; other users could read a key that is "
-                "passed this way, so save it in a file that only you can read, and pass the path"
-            ) from None
-        raise ConfigError(f"cannot read the key file {path}: {error.strerror}") from None
+        raise ConfigError(_explain_unreadable(name, error)) from None
     if os.name == "posix" and stat.S_ISREG(mode) and mode & stat.S_IROTH:
         LOGGER.warning("key file %s is readable by all users; run chmod 600 %s", path, path)
     if is_credential(content):
         return read_credential(content, path)
     key = _decode_key(content)
     if key is None:
+        problem = "holds no key" if content.strip() else "is empty"
         raise ConfigError(
-            f"key file {path} {'is empty' if not content.strip() else 'holds no key'}: expected "
-            "a cluster key (32 bytes, 64 hex digits or base64) or the output of `distinv "
-            "credential`"
+            f"key file {path} {problem}: expected a cluster key (32 bytes, 64 hex digits or "
+            "base64) or the output of `distinv credential`"
         )
     return key
+
+
+def _explain_unreadable(name: str | os.PathLike[str], error: OSError) -> str:
+    """Explain why a key file cannot be read. A name that is itself a secret is not repeated."""
+    if is_credential(os.fsencode(name)):
+        return (
+            "expected a file path, but got a credential; other users could read a "
+            "credential that is passed this way, so save it in a file that only you can "
+            "read, and pass the path"
+        )
+    # Any path of 32 characters would pass as a raw key.
+    if len(str(name)) != KEY_BYTES and _decode_key(os.fsencode(name)) is not None:
+        return (
+            "expected a file path, but got a cluster key; other users could read a key that is "
+            "passed this way, so save it in a file that only you can read, and pass the path"
+        )
+    return f"cannot read the key file {os.fspath(name)}: {error.strerror}"
 
 
 def key_print(key: bytes) -> str:
@@ -106,6 +121,7 @@ def fingerprint_of(key: bytes | str | os.PathLike[str]) -> str:
 
 
 def _decode_key(content: bytes) -> bytes | None:
+    """Return the key that is given as raw bytes, hex digits or base64, or None if there is none."""
     if len(content) == KEY_BYTES:
         return content
     # PowerShell and Notepad write UTF-16 and byte order marks; cmd's `echo` keeps the quotes.
