@@ -155,7 +155,7 @@ async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path:
 
 async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replying() -> None:
     async with (
-        testing.FileCluster(key=KEY) as shop,
+        testing.MemoryCluster(key=KEY) as shop,
         shop.client("boss") as boss,
         shop.client("till-7", key=till()) as seller,
     ):
