@@ -135,6 +135,7 @@ class Allowance:
 
 
 def _encode_totals(totals: Totals) -> Quantities:
+    """Return the stored form of totals, which has no field for the rank and so uses the sign."""
     stored = []
     for line_id, units in totals.items():
         if units:
@@ -173,6 +174,7 @@ def _reversible_lines(transaction: Transaction, record: Record) -> dict[LineId, 
 
 
 def _rank_of_shipped_line(net_change: int) -> int:
+    """Return the rank of the shipped line at a level whose stock changed by `net_change`."""
     return MINOR if net_change > 0 else MAJOR
 
 

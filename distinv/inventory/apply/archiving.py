@@ -53,9 +53,9 @@ def _archive(transaction: Transaction, operation: Archive) -> None:
 def _last_saved_record(tables: Tables, operation: Archive) -> Record:
     """Return the command at which the file ends. Reject a file that would not save all history."""
     record = tables.ledger.record(operation.seq)
-    is_same_history = record is not None and fingerprint(record) == operation.fingerprint
-    leaves_gap = operation.after_seq > tables.ledger.horizon.seq
-    if record is None or not is_same_history or leaves_gap:
+    if record is None or fingerprint(record) != operation.fingerprint:
+        raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
+    if operation.after_seq > tables.ledger.horizon.seq:  # The file lacks the oldest commands.
         raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
     return record
 

@@ -119,6 +119,7 @@ class _Search:
                 self._undone_overwrites.append(event)
 
     def _add_count(self, count: Count, *, is_withdrawal: bool) -> None:
+        """Note that an event applies or withdraws a count, and track the latest valid one."""
         if is_withdrawal:
             self._withdrawn.add(count)
         else:

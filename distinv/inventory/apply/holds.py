@@ -186,6 +186,7 @@ def _release(transaction: Transaction, operation: Release) -> None:
 
 @applies(ReleaseIfHeld)
 def _release_if_held(transaction: Transaction, operation: ReleaseIfHeld) -> None:
+    """Release a reservation, unless it has been committed more often than the caller expects."""
     row = _open(transaction, operation.reservation)
     if not transaction.tables.reservations.has_at_most(operation.commits, row):
         raise OperationRejected(Reason.RESERVATION_NOT_HELD, row.id)

@@ -82,6 +82,10 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
 
 @applies(ReverseLines)
 def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
+    """Reverse the named lines of an earlier command, or all that is left of it.
+
+    If that command was itself a reversal, the units that it took can then be reversed again.
+    """
     if transaction.protocol < Since.ONE_COUNT_RULE:
         protocol_3_reversals.reverse(transaction, operation)
         return

@@ -178,6 +178,7 @@ class Booking(msgspec.Struct, gc=False):
             self.effect_count += 1
 
     def _index_lines(self, effect: Effect) -> None:
+        """Add the lines of the next effect under their levels, and note those that it counted."""
         times = (_time_of(self.record, effect),)
         for index, row in enumerate(effect.lines):
             key = row.sku, row.location
