@@ -2,7 +2,7 @@
 
 A test gets a `shop` with 5 mugs and 1 plate, and uses it through `shop.till`. It runs once for each
 way in: the store, asyncio, trio, both paths of the blocking client, HTTP and a shared log. The mark
-`@through(...)` limits a test to the ways in to which it applies.
+`@through(...)` limits a test to the ways in to which it applies. A cluster has three servers.
 
 The servers run production code with real files, in virtual time. `machinery/` explains how.
 """
@@ -15,7 +15,6 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import anyio
 import anyio.lowlevel
 import pytest
 from machinery.disk import Disk
@@ -58,6 +57,11 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Iterator[Disk]:
 
 
 @pytest.fixture
+def server_count() -> int:
+    return 3
+
+
+@pytest.fixture
 def election() -> Any:
     """The servers' election. A test overrides it with a parameter."""
     return "bully"
@@ -65,7 +69,12 @@ def election() -> Any:
 
 @pytest.fixture
 async def shop(
-    way: str, election: Any, disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    way: str,
+    server_count: int,
+    election: Any,
+    disk: Disk,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Shop]:
     if way in BLOCKING_CLIENTS:
         _share_virtual_time_with_threads(monkeypatch)
@@ -75,7 +84,7 @@ async def shop(
     if way == "store":
         shop: Shop = StoreShop(tmp_path, disk)
     else:
-        shop = ClusterShop(tmp_path, disk, way, election=election)
+        shop = ClusterShop(tmp_path, disk, way, server_count, election=election)
     with loop_time():
         async with shop.opened():
             yield shop

@@ -38,7 +38,7 @@ async def test_retry_after_a_power_failure_is_not_applied_again(shop):
 async def test_command_without_a_key_is_applied_once_if_its_replies_are_lost(shop):
     shop.lose_replies()
     sale = shop.begin(shop.till.ship({"MUG": 1}))
-    await anyio.sleep(0.4)  # In virtual time. The till sends the command again meanwhile.
+    await anyio.sleep(1.2)  # In virtual time. The till sends the command again meanwhile.
     shop.repair_network()
 
     await sale

@@ -7,10 +7,11 @@ it.
 from contextlib import suppress
 
 import pytest
+from machinery import on_one_server
 
 from distinv import InsufficientStock, Refused, UnknownItem
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, on_one_server]
 
 
 async def test_command_changes_all_of_its_lines_or_none(shop):

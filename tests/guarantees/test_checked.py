@@ -5,7 +5,7 @@ damaged server repairs itself from the others.
 """
 
 import pytest
-from machinery import CLUSTERS, SERVERS, through
+from machinery import SERVERS, through
 
 from distinv import StorageError, StoreDamaged
 
@@ -24,7 +24,7 @@ async def test_damaged_row_of_a_store_is_reported_and_never_used(shop):
         await shop.till.ship({"MUG": 6})
 
 
-@through(*CLUSTERS)
+@through(*SERVERS)
 async def test_server_with_a_damaged_row_repairs_itself(shop):
     server = await shop.server_of(shop.till)
     await shop.stop(server)

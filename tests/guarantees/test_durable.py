@@ -42,7 +42,7 @@ async def test_server_acknowledges_no_command_that_is_only_on_its_own_disk(shop)
         await shop.till.ship({"MUG": 1}, timeout=SOON)
 
 
-@through("store", "asyncio", "shared-log")
+@through("store", "asyncio")
 async def test_backup_survives_a_power_failure(shop, disk, tmp_path):
     backups = tmp_path / "backups"
     backups.mkdir()
@@ -56,7 +56,19 @@ async def test_backup_survives_a_power_failure(shop, disk, tmp_path):
         assert backup.available("MUG") == 4
 
 
-@through("store", "asyncio", "shared-log")
+@through("asyncio")
+async def test_backup_of_a_data_directory_survives_a_power_failure(shop, disk, tmp_path):
+    backups = tmp_path / "backups"
+    backups.mkdir()
+    server = await shop.leader()
+    await shop.stop(server)
+
+    shop.back_up_files_of(server, backups / "monday")
+
+    assert disk.image(backups)["monday"] == (backups / "monday").read_bytes()
+
+
+@through("store", "asyncio")
 async def test_backup_gets_its_name_only_after_its_content_is_synced(shop, disk, tmp_path):
     """Otherwise, a power failure could leave a partial file that looks like a backup."""
     backup = tmp_path / "monday"

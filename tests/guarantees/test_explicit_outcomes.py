@@ -8,13 +8,14 @@ the same key).
 from functools import partial
 
 import pytest
-from machinery import ASYNC_CLIENTS, CLUSTERS, SOON, through
+from machinery import ASYNC_CLIENTS, CLUSTERS, SOON, on_one_server, through
 
 from distinv import OutcomeUnknown, Refused, Unavailable
 
 pytestmark = pytest.mark.anyio
 
 
+@on_one_server
 async def test_refused_command_has_no_effect(shop):
     too_little_stock = {"MUG": 6}
     unknown_item = {"MUG": 1, "UNICORN": 1}
@@ -28,6 +29,7 @@ async def test_refused_command_has_no_effect(shop):
 
 
 @through(*CLUSTERS)
+@on_one_server
 async def test_command_without_the_right_is_refused(shop):
     display = await shop.open_till_that_may_only_read()
 

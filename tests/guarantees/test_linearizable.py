@@ -12,13 +12,14 @@ from distinv import Unavailable
 pytestmark = pytest.mark.anyio
 
 
-async def test_concurrent_commands_take_effect_in_a_single_order(shop):
+async def test_concurrent_commands_take_effect_in_a_single_order_that_every_read_sees(shop):
     tills = [shop.till, await shop.open_till(), await shop.open_till()]
 
     sales = [shop.begin(till.ship({"MUG": 1})) for till in tills]
     receipts = sorted([await sale for sale in sales], key=lambda receipt: receipt.seq)
 
     assert [receipt.levels[0].on_hand for receipt in receipts] == [4, 3, 2]
+    assert [await till.available("MUG") for till in tills] == [2, 2, 2]
 
 
 @through(*ASYNC_CLIENTS)
@@ -35,14 +36,6 @@ async def test_commands_of_one_client_keep_their_order_across_a_crash(shop):
 
     assert seqs == sorted(seqs)
     assert await shop.till.available("MUG") == 5 + 21
-
-
-async def test_read_sees_what_was_acknowledged_to_another_till(shop):
-    other_till = await shop.open_till()
-
-    await other_till.ship({"MUG": 1})
-
-    assert await shop.till.available("MUG") == 4
 
 
 @through(*CLUSTERS)

@@ -5,7 +5,7 @@ Any number of tills, web shops and scanners update the stock at once. `purchase`
 """
 
 import pytest
-from machinery import CLUSTERS, SOON, through
+from machinery import CLUSTERS, SOON, on_one_server, through
 
 from distinv import InsufficientStock, OutcomeUnknown, Refused, Unavailable
 
@@ -32,6 +32,7 @@ async def test_competing_tills_sell_exactly_the_stock(shop):
     assert sum([await sold for sold in sales]) == 5
 
 
+@on_one_server
 async def test_reserved_unit_goes_only_to_its_reservation_and_only_once(shop):
     reservation = await shop.till.reserve({"PLATE": 1})
 

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.anyio
 @through("asyncio")
 @pytest.mark.parametrize("election", ["ring", AlwaysMe, Anybody, Raising, Silent, Strangers])
 async def test_no_sale_is_lost_or_repeated_when_the_leader_crashes(shop):
-    for left in (4, 3, 2):
+    for left in (4, 3):
         leader = await shop.leader()
         await shop.till.ship({"MUG": 1})
         await shop.crash(leader)

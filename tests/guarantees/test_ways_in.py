@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from machinery import through
+from machinery import on_one_server, through
 
 pytestmark = pytest.mark.anyio
 
@@ -18,12 +18,14 @@ async def borrowed_calls(till, call):
     return till.borrowed_calls - before
 
 
+@on_one_server
 @through("blocking-borrowed")
 async def test_callers_borrow_the_socket_for_commands_and_reads(shop):
     assert await borrowed_calls(shop.till, lambda: shop.till.receive({"MUG": 1})) > TRIES / 2
     assert await borrowed_calls(shop.till, lambda: shop.till.available("MUG")) > TRIES / 2
 
 
+@on_one_server
 @through("blocking-in-loop")
 async def test_callers_leave_commands_and_reads_to_the_loop(shop):
     assert await borrowed_calls(shop.till, lambda: shop.till.receive({"MUG": 1})) == 0

@@ -13,6 +13,7 @@ from machinery.ways import (
     ELECTING_CLUSTERS,
     SERVERS,
     SOON,
+    on_one_server,
     through,
 )
 
@@ -22,5 +23,6 @@ __all__ = [
     "ELECTING_CLUSTERS",
     "SERVERS",
     "SOON",
+    "on_one_server",
     "through",
 ]

@@ -117,7 +117,7 @@ class Disk:
 
 
 def _read(descriptor: int, size: int) -> bytes:
-    # Closing a second descriptor would release SQLite's locks, so that is only the fallback.
+    # Closing a second descriptor would release SQLite's locks, so avoid opening one.
     try:
         return os.pread(descriptor, size, 0)
     except OSError:  # The file is open only for writing.

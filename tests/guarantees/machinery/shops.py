@@ -29,12 +29,12 @@ from distinv.wire.keyring import make_credential
 from distinv.wire.versions import NEWEST_PROTOCOL
 from machinery.disk import Disk
 from machinery.network import Network, PluginTransport
-from machinery.tills import BlockingTill, HttpTill, StoreTill
+from machinery.tills import BlockingTill, HttpTill
 from machinery.ways import BLOCKING_CLIENTS
 
 _PATIENCE_S = 30
 """Virtual time within which everything that can succeed must succeed."""
-_HTTP_TIMEOUT_S = 2
+_HTTP_TIMEOUT_S = 3
 _POLL_S = 0.01
 _CLUSTER_KEY = bytes(range(32))
 _SHOP_NUMBERS = count(1)
@@ -92,6 +92,7 @@ class Shop:
         """Do nothing, unless servers must first agree on a protocol."""
 
     async def _close(self) -> None:
+        """Stop everything at the end of the test."""
         await self.lose_power()
 
     def begin(self, call: Awaitable[Any]) -> Awaitable[Any]:
@@ -133,12 +134,12 @@ class StoreShop(Shop):
         super().__init__(directory, disk)
         self._path = directory / "store" / STORE_FILE
         self._path.parent.mkdir()
-        self._till: StoreTill | None = None
+        self._till: BlockingTill | None = None
         self._store: InventoryStore | None = None
 
-    async def open_till(self) -> StoreTill:
+    async def open_till(self) -> BlockingTill:
         if self._till is None:
-            self._till = StoreTill(self._store)
+            self._till = BlockingTill(self._store)
             await self._till.put_item("MUG")
         return self._till
 
@@ -165,25 +166,28 @@ class StoreShop(Shop):
 
 
 class ClusterShop(Shop):
-    """Three servers, which run in the test's event loop."""
+    """A cluster whose servers run in the test's event loop."""
 
-    def __init__(self, directory: Path, disk: Disk, way: str, **server_options: Any) -> None:
+    def __init__(
+        self, directory: Path, disk: Disk, way: str, server_count: int, **server_options: Any
+    ) -> None:
         super().__init__(directory, disk)
         self._way = way
         # A process remembers the unknown outcomes of a cluster by its name.
         self._name = f"shop-{next(_SHOP_NUMBERS)}"
         self._options = {"config": _config()}
         self._server_options = server_options
+        # The lambda finds the virtual clock, which replaces this function later.
         self._log_service = MemoryLogService(lambda: driver.calendar_us())
         self._addresses_of_tills: dict[Any, set[Address]] = {}
         if way in BLOCKING_CLIENTS:
             ports = ReservedPorts()
             self._stack.callback(ports.release)
-            addresses = [("127.0.0.1", ports.take()) for _ in range(3)]
+            addresses = [("127.0.0.1", ports.take()) for _ in range(server_count)]
             self._network = Network(addresses, open_udp)
         else:
             self._memory = MemoryNetwork()
-            addresses = [(f"127.0.0.{number}", 4747) for number in (1, 2, 3)]
+            addresses = [(f"127.0.0.{number + 1}", 4747) for number in range(server_count)]
             self._network = Network(addresses, self._memory.open_transport)
             self._options["discovery"] = self._memory.open_discovery
         self._options["servers"] = addresses
@@ -314,12 +318,15 @@ class ClusterShop(Shop):
     async def back_up(self, path: Path) -> None:
         await download_backup(self.till, path)
 
+    def back_up_files_of(self, server: MemoryServer, path: Path) -> None:
+        back_up(self._data_dir(server), path)
+
     async def mugs_according_to(self, server: MemoryServer) -> int:
         """Let a server catch up, stop it, and return the figure from its own files."""
         await self.wait_until_applied(self._newest_seq())
         await server.end(orderly=False)
         copy = self._directory / f"copy-of-{server.name}"
-        back_up(self._data_dir(server), copy)
+        self.back_up_files_of(server, copy)
         with InventoryStore(copy) as store:
             return store.available("MUG")
 

@@ -17,7 +17,6 @@ from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 import anyio
-import anyio.lowlevel
 import httpx
 import pytest
 
@@ -41,12 +40,17 @@ _STEP_MAX_S = 0.008
 _LENDER_TRIES = 10
 
 
-class _BlockingMethods:
+class BlockingTill:
+    """Makes each call of a store or a blocking client in a new thread.
+
+    The servers keep running meanwhile. Virtual time advances in small steps, and never faster than
+    real time. On a busy machine it therefore slows down with the client, and no call times out.
+    """
+
     def __init__(self, inventory: InventoryStore | sync.InventoryClient) -> None:
         self.inventory = inventory
-
-    async def run(self, call: Callable[[], T]) -> T:
-        raise NotImplementedError
+        self.borrowed_calls = 0
+        """The number of calls whose caller has sent the request itself."""
 
     def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
         method = getattr(self.inventory, name)
@@ -55,23 +59,6 @@ class _BlockingMethods:
     async def iter_ledger(self) -> AsyncIterator[Any]:
         for entry in await self.run(lambda: list(self.inventory.iter_ledger())):
             yield entry
-
-
-class StoreTill(_BlockingMethods):
-    async def run(self, call: Callable[[], T]) -> T:
-        await anyio.lowlevel.checkpoint()  # Let the other tills take their turns.
-        return call()
-
-
-class BlockingTill(_BlockingMethods):
-    """Makes each call of a blocking client in a new thread, while the servers keep running.
-
-    Meanwhile, virtual time advances in small steps, and never faster than real time. On a busy
-    machine it therefore slows down together with the client, and no call times out.
-    """
-
-    borrowed_calls = 0
-    """The number of calls whose caller has sent the request itself."""
 
     async def run(self, call: Callable[[], T]) -> T:
         caller = _Caller(call)

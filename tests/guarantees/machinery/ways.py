@@ -21,6 +21,9 @@ EVERY_WAY = ("store", *CLUSTERS)
 SOON = 0.2
 """The timeout of a call that cannot succeed, in seconds of virtual time."""
 
+on_one_server = pytest.mark.parametrize("server_count", [1], ids=["one server"])
+"""Mark a test that has no use for three servers, which take longer to start."""
+
 
 def through(*ways: str) -> pytest.MarkDecorator:
     """Run a test only through these ways in. Without this mark, it runs through all of them."""
