@@ -1,0 +1,336 @@
+"""Each numbered invariant, and the tests that fail if it is broken.
+
+The table covers the numbered lists in the docstrings of modules, and the invariants of the
+protocol. The source has the exact wording. Every test here is part of the default run.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from functools import cache
+from pathlib import Path
+
+from distinv.testing import SharedLogSuite
+
+TABLE = """
+docs/extend/protocol.md
+ 1. A ballot has one owner, is durable before `Prepare`, and is never reused.
+    core/test_invariants.py::test_invariant_1_candidate_saves_its_promise_before_sending_prepare
+    core/test_invariants.py::test_invariant_1_candidate_uses_a_higher_ballot_after_a_restart
+    core/test_invariants.py::test_invariant_1_prepare_is_ignored_if_the_sender_does_not_own_the_ballot
+    core/test_invariants.py::test_invariant_1_late_prepare_from_the_current_leader_is_ignored
+ 2. A promise is durable before it is sent, and counts only for its ballot.
+    core/test_invariants.py::test_invariant_2_promise_is_durable_before_it_is_sent
+    core/test_invariants.py::test_invariant_2_repeated_promises_are_identical
+    core/test_invariants.py::test_invariant_2_candidate_ignores_promises_for_other_ballots
+    core/test_invariants.py::test_invariant_2_new_ballot_and_its_entries_are_written_together
+ 3. Logs are compared by their last ballot, and then by their length.
+    core/test_invariants.py::test_invariant_3_logs_are_compared_by_last_ballot_and_then_by_length
+    core/test_invariants.py::test_invariant_3_promised_ballot_does_not_affect_which_log_wins
+ 4. Nothing is committed or read under a new ballot before its no-op.
+    core/test_invariants.py::test_invariant_4_majority_alone_does_not_commit_an_older_entry
+    core/test_reads.py::test_no_read_is_served_before_the_leaders_no_op_commits
+ 5. Majorities are counted over the voter sets in the log.
+    core/test_invariants.py::test_invariant_5_learners_do_not_count
+    core/test_invariants.py::test_invariant_5_voter_set_comes_from_the_log_not_from_reachability
+ 6. A follower acknowledges only what is synced and verified.
+    core/test_invariants.py::test_invariant_6_entries_are_not_acknowledged_until_durable
+    core/test_invariants.py::test_invariant_6_verified_index_restarts_at_zero_in_each_ballot
+    core/test_invariants.py::test_invariant_6_heartbeat_does_not_commit_stale_entries
+ 7. Only committed, locally durable entries are applied.
+    core/test_invariants.py::test_invariant_7_follower_does_not_apply_an_entry_until_it_is_durable
+    core/test_invariants.py::test_invariant_7_leader_does_not_apply_an_entry_until_it_is_durable
+ 8. A log is truncated only at a conflict, and never at a committed entry.
+    core/test_invariants.py::test_invariant_8_matching_entries_are_not_truncated
+    core/test_invariants.py::test_invariant_8_committed_entries_are_never_truncated
+    core/test_invariants.py::test_invariant_8_leader_that_contradicts_committed_entries_is_not_followed
+ 9. Committed logs are prefixes of each other, and give equal states.
+    core/test_invariants.py::test_invariant_9_follower_rejects_entries_that_would_leave_a_gap
+    core/test_random_faults.py::test_cluster_recovers_from_random_faults
+    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+10. An acknowledged command survives, and takes effect once and in its client's order.
+    core/test_invariants.py::test_invariant_10_acknowledged_commands_survive_leader_changes
+    guarantees/test_at_most_once.py::test_command_without_a_key_is_applied_once_if_its_server_crashes_before_replying
+    guarantees/test_linearizable.py::test_commands_of_one_client_keep_their_order_across_a_crash
+11. A failed write stops the server, and a damaged record is never used.
+    storage/test_journal_faults.py::test_failed_commit_is_never_retried
+    runtime/test_cluster.py::test_failing_disk_stops_only_its_own_server
+    guarantees/test_checked.py::test_server_with_a_damaged_log_entry_repairs_itself
+12. A server that may have lost a promise or an entry gives up its id.
+    core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
+    core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
+
+distinv/client/lending.py
+ 1. The loop runs nothing while it offers the session.
+    client/test_lending_invariants.py::test_loop_runs_no_job_while_a_caller_is_inside_the_session
+ 2. A caller never touches the event loop. The test runs in asyncio's debug mode.
+    client/test_lending.py::test_calls_run_on_the_callers_thread
+ 3. An interrupted caller leaves no lock locked, and only one thread owns the session.
+    client/test_lending.py::test_link_resets_are_still_counted_after_ctrl_c
+    client/test_lending.py::test_threads_that_share_a_client_get_their_own_results
+ 4. The loop continues every call that has not succeeded.
+    client/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
+ 5. A damaged session is replaced, and its call is repeated under the same number.
+    client/test_lending_invariants.py::test_command_whose_caller_stops_inside_the_session_is_applied_once
+ 6. A caller sends only a first attempt, and opens no session.
+    client/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
+    client/test_lending_invariants.py::test_caller_leaves_the_opening_of_a_session_to_the_loop
+
+distinv/client/stream.py
+ 1. A number that has been sent is never reused.
+    client/test_client_leaving.py::test_client_sends_a_cancellation_if_a_sent_command_is_cancelled
+    client/test_client_outcome.py::test_command_that_never_reaches_the_log_raises_unavailable
+ 2. An attempt stays unresolved until a reply names it.
+    client/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown
+
+distinv/core/bootstrap.py
+ 1. Fewer than twice the expected servers never found two clusters.
+    core/test_bootstrap_schedules.py::test_fewer_than_twice_the_expected_servers_never_form_two_clusters
+ 2. Servers that reach each other end in one cluster.
+    core/test_bootstrap.py::test_bootstrap_works_in_any_start_order
+    core/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists
+
+distinv/core/pacing.py
+ 1. A held entry is sent in time, and sooner if a fast follower fails.
+    core/test_pacing.py::test_held_entries_arrive_although_nothing_follows
+    core/test_pacing.py::test_death_of_the_fast_follower_delays_one_commit
+ 2. Only commands are held back, and not from a reader, a successor or a multicast.
+    core/test_pacing.py::test_entry_without_commands_is_not_held_back
+    core/test_pacing.py::test_read_on_the_spare_follower_does_not_wait_for_the_batch
+    core/test_pacing.py::test_transfer_to_the_spare_follower_does_not_wait_for_the_batch
+    core/test_pacing.py::test_nothing_is_held_back_once_a_multicast_strategy_is_used
+ 3. A leader that stops sends everything first.
+    core/test_pacing.py::test_stopping_leader_sends_the_held_entries
+
+distinv/inventory/database/table.py
+ 1. A read returns exactly the written rows, or raises StoreDamaged.
+    inventory/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
+ 2. A write never hides damage.
+    inventory/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
+ 3. The rows up to `Summary.last` have checksums.
+    inventory/test_table_conversion.py::test_rows_up_to_the_last_converted_one_are_checked
+
+distinv/inventory/state/horizon.py
+ 1. Archived history is absent at once, even while its rows remain.
+    inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
+ 2. No live key belongs to an archived command.
+    inventory/test_archiving.py::test_live_keys_prevent_archiving
+ 3. The opening balances and the remaining rows give the current state.
+    inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
+    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+ 4. Rows are removed in bounded steps that depend only on the log.
+    inventory/test_archiving.py::test_step_counts_the_work_of_adding_to_a_large_stocktake
+    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+
+distinv/partitions/finishing.py
+ 1. The primary's final state is the only decision.
+    partitions/test_partitioned_orders.py::test_finish_orders_completes_an_order_sold_just_before_it_would_abort
+ 2. The primary is fulfilled only after every secondary is committed.
+    partitions/test_two_phase_commit.py::test_primary_is_fulfilled_after_all_commits_and_before_any_secondary
+ 3. A secondary ends after the primary, with the same outcome.
+    partitions/test_two_phase_commit.py::test_primary_is_fulfilled_after_all_commits_and_before_any_secondary
+    partitions/test_two_phase_commit.py::test_secondary_is_released_only_after_the_primary
+ 4. At most one attempt with a key is sold.
+    partitions/test_two_phase_commit.py::test_only_one_attempt_with_a_key_is_sold
+
+distinv/runtime/journal_repair.py
+ 1. A server keeps its id only with its true promise and log.
+    storage/test_remains.py::test_server_keeps_its_id_only_with_its_true_promise_and_log
+ 2. Any other server changes no file until it may rejoin.
+    runtime/test_doubtful_files.py::test_server_with_a_lost_journal_changes_no_file_while_it_is_alone
+
+distinv/server/admin/switch_requests.py
+ 1. A switch is appended only if all members can read it and all voters have the plugins.
+    server/test_switch.py::test_switch_is_rejected_while_a_server_runs_an_earlier_release
+    server/test_switch.py::test_rejection_names_the_voters_that_lack_the_plugin
+    server/test_switch.py::test_switch_is_rejected_if_one_voter_cannot_create_the_plugin
+    server/test_switch.py::test_retry_of_an_applied_switch_is_not_reported_as_rejected
+ 2. A switch succeeds only once the leader has applied it.
+    server/test_switch.py::test_deposed_leader_does_not_confirm_a_switch_that_looks_done
+ 3. At most one switch is in flight, and a change of leadership abandons it.
+    server/test_switch.py::test_concurrent_switches_all_succeed_and_the_servers_agree
+    server/test_switch.py::test_lost_switch_does_not_block_later_ones
+
+distinv/server/applier.py
+ 1. No response relies on the commit index.
+    server/test_deferred_apply.py::test_read_waits_for_lagging_store
+    server/test_deferred_apply.py::test_new_leader_serves_only_after_its_store_has_caught_up
+    server/test_deferred_apply.py::test_status_shows_that_a_follower_has_unapplied_entries
+ 2. Only an idle follower that has a leader defers applying.
+    server/test_deferred_apply.py::test_follower_defers_applying_only_if_it_has_a_leader
+    server/test_deferred_apply.py::test_follower_applies_entries_immediately_while_serving_a_client
+    server/test_deferred_apply.py::test_follower_applies_entries_immediately_during_a_read_barrier
+ 3. Deferral ends after one heartbeat.
+    server/test_deferred_apply.py::test_deferred_entry_is_applied_on_time_without_traffic
+ 4. Deferral ends earlier under heavy load.
+    server/test_deferred_apply.py::test_follower_does_not_defer_a_large_backlog
+ 5. A batch ends wherever the server must act.
+    server/test_deferred_apply.py::test_batch_of_entries_ends_where_the_leader_took_a_sample
+
+distinv/server/log/cluster_settings.py
+ 1. A limit changes only to a value that a user has named.
+    runtime/test_limits_from_options.py::test_omitted_option_changes_no_limit
+ 2. An option needs a majority, and yields to a `LimitChange`.
+    runtime/test_limits_from_options.py::test_option_of_a_minority_changes_no_limit_even_on_the_leader
+    runtime/test_stored_limits.py::test_restart_with_the_old_option_does_not_undo_a_limit_change
+
+distinv/server/log/multicaster.py
+ 1. The strategy serves only the peers that have named its instance.
+    server/test_multicaster.py::test_peer_is_served_over_its_link_unless_it_uses_the_strategy
+ 2. A strategy receives only the messages of its instance.
+    server/test_multicaster.py::test_strategy_receives_only_the_messages_of_its_own_instance
+ 3. A peer is probed when the strategy stops serving it.
+    server/test_multicaster.py::test_peer_is_probed_once_when_the_strategy_stops_serving_it
+    server/test_switch.py::test_entry_that_the_old_multicast_loses_is_resent_at_once
+
+distinv/server/log/running_plugins.py
+ 1. A server runs the plugins that its applied state selects.
+    server/test_switch.py::test_switch_changes_only_the_named_kind_on_every_server
+    server/test_switch.py::test_restarted_server_follows_the_log
+    server/test_switch.py::test_new_server_gets_the_choice_from_a_snapshot
+ 2. A name is looked up only among the registered plugins.
+    server/test_switch.py::test_unregistered_name_is_rejected
+    server/test_switch.py::test_learner_without_a_working_plugin_falls_back
+ 3. A switch never stops a server.
+    server/test_switch.py::test_learner_without_a_working_plugin_falls_back
+ 4. Servers need no barrier to switch.
+    server/test_switch.py::test_leader_dies_when_only_some_servers_have_switched
+
+distinv/server/peers/stop_safety.py
+ 1. A server is not ready while it needs a snapshot.
+    server/test_stop_safety.py::test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small
+ 2. A server that does not vote in every set is ready only if each set has a spare.
+    server/test_stop_safety.py::test_new_voter_waits_until_the_others_know_that_its_vote_is_committed
+    server/test_spare_voters.py::test_only_the_learner_is_not_ready_while_one_of_three_voters_is_down
+ 3. The leader of three or more running voters is ready only if each set has a spare.
+    server/test_spare_voters.py::test_only_the_leader_is_not_ready_while_two_of_five_voters_are_down
+
+distinv/server/store/repair.py
+ 1. A server with a lost store is withdrawn and applies nothing. An outvoted store stays lost.
+    server/test_repair_invariants.py::test_server_with_a_lost_store_is_withdrawn_and_applies_nothing
+    runtime/test_store_repair.py::test_outvoted_store_never_returns_after_a_crash_during_its_repair
+ 2. A damaged server withdraws only while an intact one can take over.
+    server/test_repair.py::test_withdrawn_leader_hands_over_without_waiting_for_its_repair
+    server/test_repair.py::test_cluster_keeps_selling_if_every_server_has_damaged_history
+ 3. A store is replaced only by a snapshot that has passed its check.
+    server/test_repair_invariants.py::test_damaged_store_stays_in_place_while_no_snapshot_passes_its_check
+ 4. A repair keeps the promise and the journal, and the server catches up before it serves.
+    server/test_repair.py::test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal
+    server/test_repair_invariants.py::test_repaired_server_stays_withdrawn_until_it_has_applied_its_journal_again
+    server/test_repair_invariants.py::test_reopened_store_serves_only_after_it_has_applied_the_journal_again
+ 5. A damaged, lost or disputed store is not copied.
+    server/test_repair_invariants.py::test_server_that_knows_of_its_damage_gives_no_snapshot
+    server/test_repair.py::test_tie_is_not_decided_by_a_copy_of_one_side
+ 6. A command is rejected for damage only if nobody can apply its entry.
+    server/test_repair.py::test_call_that_meets_damage_on_the_leader_is_answered_correctly
+    server/test_repair.py::test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry
+ 7. Only a server's own check marks its store, and a full check clears the mark.
+    server/test_repair_invariants.py::test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender
+    runtime/test_doubtful_files.py::test_full_check_clears_the_mark_of_a_passing_read_error
+
+distinv/server/store/retention.py
+ 1. The log is held for a lagging server that keeps reporting.
+    server/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
+ 2. The held entries are bounded by a limit and by the free space.
+    server/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
+
+distinv/sharedlog/api.py
+ 1. Order. With `--all`, the same suite runs on PostgreSQL and NATS.
+    SharedLogSuite::test_everybody_reads_one_order_without_gaps
+ 2. Durability.
+    SharedLogSuite::test_what_is_written_outlives_its_writer
+    SharedLogSuite::test_trim_removes_only_what_is_below
+ 3. Real time.
+    SharedLogSuite::test_an_append_is_placed_behind_what_was_read
+
+distinv/sharedlog/relay.py
+ 1. One record at a time, and duplicates have no effect.
+    sharedlog/test_relay_rules.py::test_relay_appends_no_record_until_it_has_read_its_last_one
+    sharedlog/test_shared_log_servers.py::test_duplicate_records_in_reverse_order_have_no_effect
+ 2. A batch takes effect only in its own term.
+    sharedlog/test_shared_log_servers.py::test_delayed_request_to_allow_credentials_cannot_undo_a_revocation
+ 3. A relay starts serving only when its own batches are applied.
+    sharedlog/test_relay_rules.py::test_relay_resumes_serving_only_after_it_has_applied_its_own_batch
+ 4. A linearizable read waits for a later record.
+    sharedlog/test_relay_rules.py::test_read_on_a_lagging_relay_sees_what_another_relay_has_acknowledged
+ 5. An entry is applied only once it is in the server's journal.
+    sharedlog/test_relay_rules.py::test_relay_applies_an_entry_only_once_it_is_in_its_journal
+ 6. A log that has lost records stops every server.
+    sharedlog/test_shared_log_servers.py::test_server_stops_when_another_server_reports_data_loss
+    sharedlog/test_shared_log_servers.py::test_lost_records_are_detected_even_after_the_log_was_trimmed
+    sharedlog/test_shared_log_servers.py::test_server_detects_that_a_newer_snapshot_lacks_a_revocation
+ 7. A batch is abandoned only when no copy of it can take effect.
+    sharedlog/test_size_limits.py::test_rejected_command_has_no_effect_if_an_earlier_attempt_arrives_late
+ 8. The log is not trimmed under a relay that is catching up.
+    sharedlog/test_relay_rules.py::test_log_is_not_trimmed_while_a_relay_waits_for_its_snapshot
+"""
+
+OTHER_NUMBERED_LISTS = {
+    "distinv/core/candidate.py",  # The phases of a campaign.
+    "distinv/testing/reference/__init__.py",  # An order in which to read the modules.
+}
+
+ROOT = Path(__file__).parents[2]
+PROTOCOL = "docs/extend/protocol.md"
+NUMBERED_LINE = re.compile(r"^ ?(\d+)\. ", re.MULTILINE)
+
+Invariant = tuple[str, int]
+"""A file and a number."""
+
+
+def listed_tests() -> dict[Invariant, list[str]]:
+    tests: dict[Invariant, list[str]] = {}
+    for section in TABLE.strip().split("\n\n"):
+        file, *lines = section.splitlines()
+        for line in lines:
+            if numbered := NUMBERED_LINE.match(line):
+                invariant = file, int(numbered[1])
+                tests[invariant] = []
+            else:
+                tests[invariant].append(line.strip())
+    return tests
+
+
+def stated_invariants() -> set[Invariant]:
+    protocol = (ROOT / PROTOCOL).read_text("utf-8")
+    texts = {PROTOCOL: protocol.split("\n## Invariants\n")[1].split("\n## ")[0]}
+    for path in ROOT.glob("distinv/**/*.py"):
+        file, source = path.relative_to(ROOT).as_posix(), path.read_text("utf-8")
+        if source.startswith('"""') and file not in OTHER_NUMBERED_LISTS:
+            texts[file] = source.split('"""')[1]
+    return {
+        (file, int(number))
+        for file, text in texts.items()
+        for number in NUMBERED_LINE.findall(text)
+    }
+
+
+@cache
+def default_tests_in(file: str) -> set[str]:
+    """Return the names of the tests that run without `--all`."""
+    if file == "SharedLogSuite":  # sharedlog/test_logs.py runs it on the log in memory.
+        return set(dir(SharedLogSuite))
+    names = set()
+    for node in ast.parse((ROOT / "tests" / file).read_text("utf-8")).body:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            if "pytest.mark.slow" not in map(ast.unparse, node.decorator_list):
+                names.add(node.name)
+        elif re.match(r"pytestmark = .*\bslow\b", ast.unparse(node)):
+            return set()
+    return names
+
+
+def test_every_numbered_invariant_has_a_test() -> None:
+    tested = {invariant for invariant, tests in listed_tests().items() if tests}
+    assert tested == stated_invariants()
+
+
+def test_every_listed_test_exists_and_runs_by_default() -> None:
+    missing = []
+    for tests in listed_tests().values():
+        for test in tests:
+            file, name = test.split("::")
+            if name not in default_tests_in(file):
+                missing.append(test)
+    assert missing == []
