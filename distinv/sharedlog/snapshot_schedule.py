@@ -64,6 +64,8 @@ class SnapshotSchedule:
             is_small = 100 * grown_bytes < limits.log_growth_percent * self.latest.size_bytes
             if is_small:
                 return False
+        # Trimming keeps up to `log_keep_*`, so at twice that, a snapshot frees about as much as it
+        # keeps.
         return entries >= 2 * limits.log_keep_entries or grown_bytes >= 2 * limits.log_keep_bytes
 
     def begin_saving(self) -> None:

@@ -174,7 +174,7 @@ def _headers(*names: str) -> dict[str, Any]:
 
 
 def _content(operation: Operation, schemas: Schemas) -> dict[str, Any]:
-    """Return the schema of a successful response for operation of its media types."""
+    """Return the schema of a successful response for each of its media types."""
     if operation.media in EXPORT_MEDIA.values():
         return {
             media: {"schema": schemas.of(str) if media.startswith("text/") else _BINARY}
@@ -211,7 +211,7 @@ def _part(operation: Operation, name: str, schemas: Schemas) -> dict[str, Any]:
 
 
 def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]:
-    """Describe member field of `kind` as a parameter of the query string."""
+    """Describe each field of `kind` as a parameter of the query string."""
     found = schemas.inline(kind, is_query=True)
     parameters = []
     for name, schema in found["properties"].items():
@@ -225,9 +225,9 @@ def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]
 
 
 def _problem_schema(schemas: Schemas) -> dict[str, Any]:
-    """Return one schema for all errors, in which the details of error error are optional.
+    """Return one schema for all errors, in which the details of each error are optional.
 
-    A union with a member for error code would be more exact, but few generators support one well.
+    A union with a member for each code would be more exact, but few generators support one well.
     """
 
     def described(kind: Any, description: str) -> dict[str, Any]:

@@ -298,6 +298,8 @@ class Endpoint:
         At the receiver, `Incoming.fresh` is False. `Incoming.known` is True if the receiver has
         completed a handshake with this process. Pass `seal` if you know which key the receiver
         uses.
+
+        It needs no link, so it serves discovery, beacons, identity probes and group multicast.
         """
         chunk = self._unordered(body)
         if chunk is not None:

@@ -636,7 +636,7 @@ def _duplicates(seen: Observations) -> list[Finding]:
     return [
         bad(
             f"{duplicate}. Was a data directory copied? The newer process stops as soon as the two "
-            'processes can reach duplicate other. If this persists, stop one of them (see "Copied '
+            'processes can reach each other. If this persists, stop one of them (see "Copied '
             'data directory" in docs/run/operations.md)'
         )
         for duplicate in found

@@ -49,7 +49,7 @@ def _escaped(char: str) -> str:
 
 
 def lines_of(questions: Sequence[Question], prefix: str) -> Iterator[str]:
-    """Yield the cause of answer question after `prefix`, and then one line for answer answer."""
+    """Yield the cause of each question after `prefix`, and then one line for each answer."""
     for question in questions[:QUESTIONS_SHOWN]:
         yield prefix + question.text
         answers = question.answers[:ANSWERS_SHOWN]

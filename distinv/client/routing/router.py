@@ -663,6 +663,8 @@ class Router:
         ):
             if time is not None and time < first:
                 first = time
+        # Silence is timed while a response is pending, and also while the current server has no
+        # leader.
         if self._silence.pending_since is not None and (since := self._quiet_since()) is not None:
             first = min(first, self._silence.due_at(since))
         return first

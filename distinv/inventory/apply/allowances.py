@@ -160,16 +160,18 @@ def _reversible_lines(transaction: Transaction, record: Record) -> dict[LineId, 
     for level, net_change in net_changes(record).items():
         shipped_units = shipped.get(level, 0)
         other_change = net_change + shipped_units
-        other_id = LineId(*level, MAJOR)
+        other_rank = MAJOR
         if shipped_units:
-            shipped_id = LineId(*level, _rank_of_shipped_line(net_change))
-            lines[shipped_id] = ReversibleLine(shipped_units, direction=-1, is_shipped=True)
-            other_id = shipped_id.twin
+            rank = _rank_of_shipped_line(net_change)
+            lines[LineId(*level, rank)] = ReversibleLine(shipped_units, -1, is_shipped=True)
+            other_rank = -rank
         if other_change:
             direction = 1 if other_change > 0 else -1
-            lines[other_id] = ReversibleLine(abs(other_change), direction, is_shipped=False)
-        elif unmoved[level]:
-            lines[other_id] = ReversibleLine(unmoved[level], direction=0, is_shipped=False)
+            other = ReversibleLine(abs(other_change), direction, is_shipped=False)
+            lines[LineId(*level, other_rank)] = other
+        elif unmoved.get(level):
+            other = ReversibleLine(unmoved[level], direction=0, is_shipped=False)
+            lines[LineId(*level, other_rank)] = other
     return lines
 
 

@@ -329,7 +329,8 @@ class EntryApplier:
         execution = self._execution
         time_us = entry.time_us
         if time_us and not execution.time_us and entry.ballot != NO_BALLOT:
-            # A cluster's log starts without a time. In a standalone store, 0 is an ordinary time.
+            # Log time is 0 until the leader trusts a clock, so whatever was created until then
+            # would appear to date from 1970. In a standalone store, 0 is an ordinary time.
             sessions.start_clock(time_us)
             keys.start_clock(time_us)
             reservations.start_clock(time_us)
@@ -622,6 +623,8 @@ class EntryApplier:
                 self.flush()
             return False
         with self._reading(may_write=False):
+            # After a start, each call also rebuilds a part of the filter that speeds up the lookup
+            # of idempotency keys.
             if (index := self._tables.ledger.index) is not None and not self.damage:
                 index.warm_up(self.limits.index_step_rows)
             return self._scrub.step()
@@ -726,6 +729,7 @@ class EntryApplier:
         keys = self._keys
         tables.begin()
         tables.write()
+        # If the barcode index does not cover all items yet, each write indexes some more.
         tables.barcodes.extend()
         keys.write()
         self._session_rows.write(self._sessions.take_changed())
@@ -759,6 +763,7 @@ class EntryApplier:
             repeated_commits=tables.reservations.repeated,
         )
         if state.protocol != self._marked_protocol:
+            # The higher schema version makes releases that lack this protocol refuse the file.
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
             self._marked_protocol = state.protocol
         write_state(self._database, state)

@@ -151,7 +151,11 @@ _BEFORE_EVERY_COUNT = _MistakeTime(-1, NEVER)
 
 
 def _correction_recorder(transaction: Transaction, mistake: Record) -> MovementRecorder:
-    """Return a recorder that books a correction at the time of the command that it corrects."""
+    """Return a recorder that books a correction at the time of the command that it corrects.
+
+    If the mistake precedes a level's last count, an `ALREADY_COUNTED` effect cancels the correction
+    there.
+    """
     times: dict[LevelKey, _MistakeTime] = {}
     for effect in mistake.effects:
         if effect.kind in NON_MOVING_KINDS or effect.kind == Kind.ALREADY_COUNTED:

@@ -173,7 +173,8 @@ def _check_redo(transaction: Transaction, undo: Record, *, is_whole: bool) -> No
     Which units of a mixed reversal count as undone depends on the order of the undos. They can
     therefore only be reversed as a whole, and newest first.
     """
-    # Only an undo has effects without lines: they record what `restore_allowances` has stored.
+    # Effects without lines record what `restore_allowances` has stored. A reversal that skipped all
+    # of its levels has no lines either, and is treated in the same way.
     restored = _seqs_with_changed_totals([effect for effect in undo.effects if not effect.lines])
     if restored and not is_whole and _is_mixed_reversal(undo):
         raise OperationRejected(Reason.REDO_UNCERTAIN, undo.seq, undo.seq)

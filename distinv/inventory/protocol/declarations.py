@@ -181,7 +181,7 @@ def operation(
             `on_hand`; the ledger does not list such operations.
         across: The strategy to use when the operation spans several partitions.
         may_be_late: Whether the operation moves goods at its `occurred_at`, so that a physical
-            count may already contain it. Such an operation is booked through `late.Timing`.
+            count may already contain it. `late.MovementRecorder` books such an operation.
             Required for every operation that can change `on_hand`.
         bounded: Whether the operation changes only the levels named by its own lines or its
             reservation. A small bounded operation cannot exceed a limit partway through, so it is

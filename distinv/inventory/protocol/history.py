@@ -350,6 +350,9 @@ def fingerprint(record: Record) -> int:
 
     Unlike `row_checksum`, it does not depend on the release that wrote the row, so the outcome of a
     command may depend on it.
+
+    `Archive` carries the fingerprint of an archive file's last command, so that the store removes
+    no history if the file has saved a different one.
     """
     moves = [(row.sku, row.location, row.delta, row.on_hand_after) for row in ledger_rows(record)]
     return crc32(msgspec.msgpack.encode((record.seq, record.time_us, moves)))

@@ -55,7 +55,10 @@ def write_replay(database: Database, state: StoreState, replay: Replay) -> None:
 
 
 def _write_locations(database: Database, replay: Replay, locations: dict[str, LocationRow]) -> None:
-    """Write each location, with the number of its levels that have stock."""
+    """Write each location, with the number of its levels that have stock.
+
+    The state machine refuses to delete a location while this number is above 0.
+    """
     stocked_levels = Counter(
         location for (_, location), level in replay.levels.items() if level.on_hand > 0
     )

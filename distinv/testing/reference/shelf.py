@@ -333,6 +333,7 @@ def applied(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> O
     """Return the effect of applying a counted line, without changing anything."""
     delta = 0 if line["superseded"] else line["variance"]
     counts = state.applied_counts.get(key, ())
+    # A plain `set_on_hand` is undated, and so is a count from before protocol 3.
     if not occurrence.is_dated:
         return Outcome([Event(delta, (state.instant(),), overwrites=1)], delta, counts)
     count = Count.of(occurrence, state.seq, line["counted"])

@@ -334,6 +334,7 @@ def ledger(
     **filters: str | None,
 ) -> list[Row]:
     """Return the ledger entries that match the filters, up to a seq or a time."""
+    # Archiving removes commands from `state.history`, and `state.seq` is never a skipped seq.
     entries = [entry for effects in state.history.values() for entry in effects.entries]
     if until is None:
         until = state.seq

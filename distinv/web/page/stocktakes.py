@@ -206,7 +206,7 @@ def _uncounted(visit: Visit, count: Count) -> list[str]:
 
 
 def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:
-    """Add up the surpluses and the shortfalls by unit, at the finest scale of variance unit."""
+    """Add up the surpluses and the shortfalls by unit, at the finest scale of each unit."""
     by_unit: dict[str, list[tuple[int, int]]] = {}
     for line in lines:
         item = visit.item(line.sku)
