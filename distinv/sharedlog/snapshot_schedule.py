@@ -32,6 +32,8 @@ class SnapshotSchedule:
         self.is_saving = False
         self.payload_bytes = 0
         """Size of the batches that this relay has read since it last began a snapshot."""
+        self._unsaved_bytes = 0
+        """Size of the earlier batches, which stay in the log until a snapshot has been saved."""
         self.peer_lags_until_us = 0
         """Log time until which another relay is presumed to be catching up."""
 
@@ -47,7 +49,8 @@ class SnapshotSchedule:
         """
         if time_us >= self.peer_lags_until_us:
             return False
-        grown_bytes = self.payload_bytes + self._new_entries(applied) * _RECORD_BYTES
+        batch_bytes = self._unsaved_bytes + self.payload_bytes
+        grown_bytes = batch_bytes + self._new_entries(applied) * _RECORD_BYTES
         return grown_bytes < self._limits.log_hold_bytes
 
     def has_grown_enough(self, applied: int, rank: int) -> bool:
@@ -70,6 +73,7 @@ class SnapshotSchedule:
 
     def begin_saving(self) -> None:
         self.is_saving = True
+        self._unsaved_bytes += self.payload_bytes
         self.payload_bytes = 0
 
     def end_saving(self, head: SnapshotHead | None) -> None:
@@ -77,6 +81,7 @@ class SnapshotSchedule:
         self.is_saving = False
         if head is not None:
             self.latest = head
+            self._unsaved_bytes = 0
 
     def _new_entries(self, applied: int) -> int:
         """Return the number of applied entries that the log's snapshot lacks."""

@@ -64,6 +64,16 @@ def test_log_is_held_until_the_peer_falls_silent_or_the_log_is_too_large() -> No
     assert not schedule.must_hold_log(applied=0, time_us=49)
 
 
+def test_snapshot_that_ends_a_hold_does_not_start_another_one() -> None:
+    schedule = new_schedule()
+    schedule.peer_lags_until_us = 50
+    schedule.payload_bytes = LIMITS.log_hold_bytes
+    schedule.begin_saving()
+    assert not schedule.must_hold_log(applied=0, time_us=49)
+    schedule.end_saving(head(1))
+    assert schedule.must_hold_log(applied=1, time_us=49)
+
+
 def test_unusable_snapshot_counts_only_once_it_is_replaced() -> None:
     schedule = new_schedule()
     assert not schedule.has_usable_snapshot
