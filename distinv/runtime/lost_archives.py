@@ -11,7 +11,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from distinv.errors import StoreDamaged
+from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Record
 from distinv.runtime import kept_stores
@@ -59,5 +59,9 @@ def read_archives(data_dir: Path) -> list[LostArchive]:
         folders = kept_stores.unconfirmed_archives(data_dir)
     except OSError:
         return []
-    archives = [LostArchive(folder, last_trusted_record(folder)) for folder in folders]
+    archives = []
+    for folder in folders:
+        # A read error may pass, so an unreadable archive stays, and the next start tries again.
+        with suppress(StorageError):
+            archives.append(LostArchive(folder, last_trusted_record(folder)))
     return sorted(archives, key=lambda archive: archive.seq)

@@ -167,17 +167,22 @@ def _is_contradicted(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -
 
 
 def last_trusted_record(directory: Path) -> Record | None:
-    """Return the last accepted command of the closed store in `directory`, if it can be trusted."""
+    """Return the last accepted command of the closed store in `directory`.
+
+    Return None if there is no store, if it has no command, or if a majority has outvoted it.
+    Raises StorageError if the store cannot be read.
+    """
 
     def read(database: Database) -> Record | None:
         return LedgerReader(database).last_record(read_state(database).seq)
 
+    store = directory / STORE_FILE
     try:
-        if (directory / _OUTVOTED).exists():
+        if (directory / _OUTVOTED).exists() or not store.exists():
             return None
-        return read_store(directory / STORE_FILE, read)
-    except (StorageError, OSError, *SQLITE_ERRORS):
-        return None
+        return read_store(store, read)
+    except (OSError, *SQLITE_ERRORS) as error:
+        raise StorageError(f"{store} cannot be read: {error}") from error
 
 
 class FileSnapshots:
@@ -294,7 +299,10 @@ class FileSnapshots:
             raise disk_failure(self.data_dir, error) from error
 
     def last_of_lost_store(self) -> Record | None:
-        return last_trusted_record(self.data_dir)
+        try:
+            return last_trusted_record(self.data_dir)
+        except StorageError:
+            return None
 
     def history_at(self, seq: int) -> HistoryAt:
         try:
