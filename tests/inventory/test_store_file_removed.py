@@ -256,3 +256,5 @@ def test_store_with_a_relative_path_follows_its_renamed_directory(
         renamed = path.parent.rename(tmp_path / "renamed")
         store.receive({"A": 1})
         assert units_after_a_crash(renamed / path.name) == 1
+        (renamed / f"{path.name}.lock").unlink()
+        assert store.backup(tmp_path / "backup.db").seq == 2

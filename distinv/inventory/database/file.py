@@ -61,6 +61,11 @@ class _OpenFile(NamedTuple):
     def is_in_place(self) -> bool:
         return self._is_at(self.path) or self._is_at(self.given_path)
 
+    def current_path(self) -> str:
+        if not self._is_at(self.path) and self._is_at(self.given_path):
+            return os.path.abspath(self.given_path)
+        return self.path
+
     def _is_at(self, path: str) -> bool:
         try:
             found = os.stat(path)
@@ -113,13 +118,12 @@ class StoreFile:
     def __init__(self, path: str) -> None:
         """Lock the file. Raises StorageError if it is in use, or is a damaged backup."""
         self._given_path = path
-        self.path = str(Path(path).absolute())  # The application may change its directory.
-        self._real_path = os.path.realpath(path)  # SQLite follows symbolic links.
+        self._absolute_path = str(Path(path).absolute())
         with ExitStack() as locks:
             self._lock = locks.enter_context(closing(FileLock(path)))
             if os.path.islink(path):
                 # Release 0.4 locks only the link, but other links can lead to the same file.
-                self._lock = locks.enter_context(closing(FileLock(self._real_path)))
+                self._lock = locks.enter_context(closing(FileLock(os.path.realpath(path))))
             try:
                 finish_install(path)
                 verify_checksum(Path(path))
@@ -141,6 +145,13 @@ class StoreFile:
         self._durable = ORIGIN
         """The last position known to be durable. It never decreases; guarded by `_syncing`."""
 
+    @property
+    def path(self) -> str:
+        """The absolute path at which the store is now."""
+        if self._store is None:
+            return self._absolute_path
+        return self._store.current_path()
+
     def watch(self) -> None:
         """Note which files SQLite has opened, and guard them. Raises StorageError.
 
@@ -156,8 +167,9 @@ class StoreFile:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
 
     def _watch_wal(self, store: int) -> None:
-        wal = f"{self._real_path}-wal"
-        shared_memory = f"{self._real_path}-shm"
+        real_path = os.path.realpath(self.path)  # SQLite follows symbolic links.
+        wal = f"{real_path}-wal"
+        shared_memory = f"{real_path}-shm"
         if not os.path.exists(shared_memory):
             return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
         self._shared_memory = os.open(shared_memory, os.O_RDONLY | os.O_CLOEXEC)
@@ -268,8 +280,9 @@ class StoreFile:
         lost = self._lock
         if lost.file.is_in_place():
             return
+        real_path = os.path.realpath(self.path)
         try:
-            self._lock = self._locks.enter_context(closing(FileLock(self._real_path)))
+            self._lock = self._locks.enter_context(closing(FileLock(real_path)))
         except StorageError:
             self._fail_for(lost.file, "another process may be using the store too")
         lost.close()
