@@ -43,6 +43,9 @@ class Recovery:
     def start_selling(self) -> None:
         call_us = self._random.choice(_CALL_INTERVALS_US) * self._plan.timeout_factor
         call_us = max(call_us, self._plan.check_us // _CALLS_PER_CHECK)
+        if self._plan.tight:
+            # A lagging server gets one chunk per sync, and a tight chunk holds only a few commands.
+            call_us = max(call_us, self._plan.sync_us)
         for client in self._cluster.clients:
             client.keep_selling(call_us * self._plan.clients)
 
@@ -90,12 +93,17 @@ class Recovery:
         weakness = self._wait(self._plan.recovery_us)
         if weakness and self._break_tie():
             weakness = self._wait(self._plan.recovery_us)
-        if weakness and weakness == self._missing_votes():
+        if weakness and self._lacks_only_votes():
             # A leader that has not seen a replacement join empty first gives the old id this long
             # to return (`Leader.is_replaced`).
             weakness = self._wait(self._world.timing.link_idle_us)
         if weakness:
             raise Overdue(f"the cluster has not returned to full strength: {weakness}")
+
+    def _lacks_only_votes(self) -> bool:
+        """Return whether votes are the only weakness, apart from entries that are on their way."""
+        missing = self._missing_votes()
+        return bool(missing) and self._weakness(committed=1) == missing
 
     def _wait(self, timeout_us: int) -> str:
         """Run until full strength or a timeout, and return the remaining weakness or ""."""
