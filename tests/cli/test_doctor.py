@@ -455,7 +455,8 @@ def test_doctor_reports_a_duplicate_server_id() -> None:
     assert not problem.good
     assert problem.text.startswith(
         "two processes have the server id of north: 10.0.0.9:4001, 10.0.0.9:4747. Was a data "
-        "directory copied?"
+        "directory copied? The newer process stops as soon as the two processes can reach each "
+        "other."
     )
 
 
