@@ -157,6 +157,7 @@ def test_recover_without_force_warns_and_changes_nothing(
     assert [path.name for path in tmp_path.iterdir()] == ["node"]
 
 
+@pytest.mark.slow
 def test_recover_with_force_keeps_the_old_directory(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:
@@ -223,6 +224,7 @@ def test_backup_needs_exactly_one_source(distinv: CommandLine, source: tuple[str
     assert "exactly one of --cluster" in error_message(distinv("backup", "file", *source))
 
 
+@pytest.mark.slow
 def test_restore_until_prints_what_is_kept_and_dropped(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:

@@ -75,6 +75,7 @@ def test_credential_out_does_not_overwrite_a_file(
     assert (other["file"], other["name"]) == (str(tmp_path / "other.key"), "till-7")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("more", [(), ("--json",)])
 def test_credential_redirected_to_a_file_is_private(
     key: str, tmp_path: Path, more: tuple[str, ...]
@@ -88,6 +89,7 @@ def test_credential_redirected_to_a_file_is_private(
     assert more or isinstance(load_secret(path), Credential)
 
 
+@pytest.mark.slow
 def test_key_redirected_to_a_file_is_private(tmp_path: Path) -> None:
     path = tmp_path / "shop.key"
     with path.open("w") as file:

@@ -113,6 +113,7 @@ def test_terminal_without_a_person_runs_unattended(shop, file, at_terminal):
     assert "guessed the roles" in shown
 
 
+@pytest.mark.slow
 def test_partly_typed_line_shows_that_a_person_is_present():
     ours, theirs = pty.openpty()
     os.write(ours, b"3=loc")

@@ -33,6 +33,7 @@ def test_limits_forgets_keys_only_with_yes(shop: CommandLine) -> None:
     assert shop("limits", "keys_kept_us=90", "--yes").out == "keys_kept_us=90\n"
 
 
+@pytest.mark.slow
 def test_limits_rejects_a_per_server_limit(shop: CommandLine) -> None:
     ran = shop("limits", "page_rows=5")
     assert (ran.status, "'page_rows' is not a shared limit" in ran.err) == (2, True)

@@ -200,6 +200,7 @@ def test_membership_commands_require_a_server_argument(order: str, distinv: Comm
     assert "required: SERVER" in ran.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [("promote", "a"), ("leave", "a"), ("hand-over",)])
 def test_admin_commands_report_an_unreachable_cluster(
     arguments: tuple[str, ...], distinv: CommandLine

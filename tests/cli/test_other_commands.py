@@ -128,6 +128,7 @@ def test_every_command_has_help(distinv: CommandLine) -> None:
     assert distinv("--version").out.startswith("distinv ")
 
 
+@pytest.mark.slow
 def test_broken_pipe_prints_no_error() -> None:
     ran = subprocess.run(
         f"{sys.executable} -m distinv plugins --json | true; exit ${{PIPESTATUS[0]}}",
@@ -141,6 +142,7 @@ def test_broken_pipe_prints_no_error() -> None:
     assert ran.returncode in (0, 141)
 
 
+@pytest.mark.slow
 def test_cli_import_loads_no_heavy_dependencies() -> None:
     program = "import json, sys; import distinv.cli.main; print(json.dumps(sorted(sys.modules)))"
     ran = subprocess.run(

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from command_line import CommandLine
 
 
+@pytest.mark.slow
 def test_stock_and_ledger_are_read_at_a_seq_or_time(shop: CommandLine, tmp_path: Path) -> None:
     stocked(shop, "past-1")
     stocked(shop, "past-2")

@@ -41,6 +41,7 @@ def test_phases_report_the_share_that_is_done(node: Path, monkeypatch: pytest.Mo
         assert copies == any("copying" in phase and done == total for phase, done, total in reports)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("terminal", [True, False])
 def test_progress_appears_only_on_a_terminal_and_never_in_the_output(
     terminal: bool, node: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch

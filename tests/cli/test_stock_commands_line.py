@@ -163,6 +163,7 @@ def test_status_names_the_leader(shop: CommandLine) -> None:
     assert "127.0.0.1:" in table
 
 
+@pytest.mark.slow
 def test_failure_to_print_is_not_reported_as_a_rejected_command(
     one_server: ServerProcesses, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

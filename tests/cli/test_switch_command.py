@@ -31,6 +31,7 @@ def test_switch_reports_what_it_changed(shop: CommandLine) -> None:
     assert ran.json == {"done": "switched to the election bully", "warnings": []}
 
 
+@pytest.mark.slow
 def test_switch_rejects_a_missing_or_unknown_name(shop: CommandLine) -> None:
     ran = shop("switch")
     assert (ran.status, "pass --election, --multicast or both" in ran.err) == (2, True)

@@ -186,6 +186,7 @@ ASCII = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("environment", ASCII)
 def test_output_escapes_unencodable_characters(environment: dict[str, str]) -> None:
     """With LC_ALL=C, a table with an umlaut must not raise UnicodeEncodeError."""

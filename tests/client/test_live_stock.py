@@ -67,6 +67,7 @@ async def trade(client, random, commands):
             await client.execute([any_call(random) for _ in range(random.choice([1, 1, 2]))])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["trio"], indirect=True)
 @pytest.mark.parametrize("seed", sweep(range(4), default=1))
 async def test_live_stock_matches_servers_under_random_commands(seed, monkeypatch):

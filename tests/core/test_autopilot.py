@@ -107,6 +107,7 @@ def test_leaving_server_always_loses_its_vote(
     assert best(*states) == voters
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(sorted(_STATES)), max_size=10))
 def test_best_voters_is_valid_and_stable_for_any_members(others: list[str]) -> None:
     shown = members(VOTER, *others)

@@ -51,6 +51,7 @@ def terms(cluster: CoreCluster) -> int:
     return max([server.node.promised.term for server in cluster.servers.values()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart_ms", sweep([17, 0, 3, 10, 25, 33, 40, 49], default=1))
 @pytest.mark.parametrize("leaving", [(1, 3), (3, 1), (1, 2, 3)])
 def test_servers_leaving_together_do_not_pass_leadership_around(
@@ -308,6 +309,7 @@ def test_repeating_a_removal_request_does_not_undo_its_confirmation() -> None:
 # --- leadership does not go back and forth --------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("learners", "latency_ms"), [(0, 1), (1, 15)])
 def test_leadership_is_stable_when_all_voters_ask_to_leave(learners: int, latency_ms: int) -> None:
     cluster = CoreCluster(3, learners=learners, latency_us=latency_ms * MS)

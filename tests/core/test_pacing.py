@@ -42,6 +42,7 @@ def busy(cluster: CoreCluster, spare: int = 3) -> Server:
     return leader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("voters", "learners"), [(3, 0), (4, 0), (5, 0), (1, 1), (2, 1)])
 def test_only_a_quorum_gets_one_message_per_entry(voters: int, learners: int) -> None:
     cluster = CoreCluster(voters, learners=learners)

@@ -501,6 +501,7 @@ def test_failover_is_quick(name: str) -> None:
 # --- slow disks and pauses --------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sync_ms", sweep([950, 700], default=1))
 def test_slow_follower_disks_do_not_end_a_leadership(sync_ms: int) -> None:
     """Each write waits for the previous sync. If that wait counted, a 950 ms sync would look like a

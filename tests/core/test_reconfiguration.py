@@ -110,6 +110,7 @@ def test_long_absent_voter_is_replaced() -> None:
     assert has_voters(cluster, 1, 2, 4)
 
 
+@pytest.mark.slow
 def test_eviction_does_not_shrink_the_voter_set_below_three() -> None:
     cluster = CoreCluster(5, timing=QUICK)
     cluster.elect(1)

@@ -287,6 +287,7 @@ def test_ack_beyond_the_end_of_the_log_is_ignored() -> None:
     assert any("never sent" in line for line in leader.log_lines)
 
 
+@pytest.mark.slow
 def test_learner_gets_the_log_and_rejoins_after_a_long_absence() -> None:
     cluster = CoreCluster(3, learners=1)
     leader = cluster.elect(1)

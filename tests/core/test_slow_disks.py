@@ -273,6 +273,7 @@ def test_leadership_transfer_works_on_slow_disks(alive: int, sync_ms: int) -> No
     assert cluster.numbers() == [1, 2]
 
 
+@pytest.mark.slow
 @SLOW
 def test_one_voter_grows_to_three_on_slow_disks(sync_ms: int) -> None:
     """Commands arrive continuously, so the leader's disk is never idle."""

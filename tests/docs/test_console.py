@@ -99,6 +99,7 @@ def test_console_command_parses(command: Command) -> None:
     command.parse()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", WITH_INJECTED_BUG, ids=str)
 def test_documented_seed_exposes_its_injected_bug(command: Command) -> None:
     options, bug = injected_bug(command)

@@ -55,6 +55,7 @@ def test_link_targets_and_anchors_exist(page: Path) -> None:
     assert not broken, " ".join(broken)
 
 
+@pytest.mark.slow
 def test_pages_and_sections_named_in_the_source_exist() -> None:
     broken = [
         f"{path.relative_to(ROOT)}: {mention}"

@@ -64,6 +64,7 @@ def test_celery_task_sells_a_redelivered_order_once(
         assert inventory.available("85123A") == before - 1
 
 
+@pytest.mark.slow
 def test_notebook_cells_print_the_stock(
     servers: ServerProcesses, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -31,6 +31,7 @@ def check(*command):
     return ran.stderr
 
 
+@pytest.mark.slow
 def test_deployment_command_lines_parse(monkeypatch):
     monkeypatch.setenv("DISTINV_CLUSTER", "shop")
     services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]

@@ -20,6 +20,7 @@ def examples_on_the_path(monkeypatch):
     monkeypatch.syspath_prepend(Path(__file__).parents[2] / "examples")
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_fastapi_shop():
     from fastapi_shop import create_app
@@ -180,6 +181,7 @@ def shop(request, monkeypatch):
         yield Shop(request.param, store, monkeypatch)
 
 
+@pytest.mark.slow
 def test_resubmitted_checkout_gets_the_same_answer(shop):
     assert [shop.put(number) for number in (0, 1, 0, 1)] == [200, 402, 200, 402]
     shop.check(paid=1)
@@ -202,6 +204,7 @@ def test_checkout_of_a_killed_worker_can_be_resubmitted_during_a_recovery(shop):
     shop.check(paid=len(STEPS))
 
 
+@pytest.mark.slow
 def test_recovery_finishes_more_than_a_page_of_orders_from_killed_workers(shop):
     for number in range(168):
         shop.kill(number // 2 % len(STEPS), shop.put, number)

@@ -101,6 +101,7 @@ def test_peer_cannot_cause_a_flood_of_retransmit_requests_by_lying() -> None:
     assert 10 < sent < 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("payload", [b"", b"\x91\x01", b"\x93\xa2\xff\xfe\x01\x90"])
 def test_follower_rejects_entry_with_undecodable_voter_set(payload: bytes) -> None:
     """Regression: the follower crashed, and the entry would have crashed it on every restart."""

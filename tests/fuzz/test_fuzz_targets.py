@@ -83,6 +83,7 @@ def test_short_campaign_finds_no_failure(name: str, inputs: int) -> None:
     assert sum(report.outcomes.values()) == count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DECODERS)
 @settings(LITTLE, max_examples=60)
 @given(data=st.binary(max_size=300))

@@ -81,6 +81,7 @@ def test_random_bytes_raise_only_invalid_request(data: bytes) -> None:
             pass
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.data())
 def test_damaged_encoding_raises_only_invalid_request(data: st.DataObject) -> None:

@@ -73,6 +73,7 @@ USED_TABLES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", USED_TABLES)
 @pytest.mark.parametrize("change", ["DELETE FROM {}", "UPDATE {} SET checksum = checksum + 1"])
 def test_missing_or_changed_row_is_noticed_in_every_table(shop, path, table, change):
@@ -171,6 +172,7 @@ def test_store_of_schema_5_is_checked_by_its_digest(tmp_path):
         InventoryStore(path)
 
 
+@pytest.mark.slow
 def test_conversion_to_schema_6_survives_sales_and_restarts(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.inventory.database.scrub._CONVERT_BYTES", 4_000)
     monkeypatch.setattr("benchmarks.damaged_store.NEWEST_PROTOCOL", 3)

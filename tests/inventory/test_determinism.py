@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 SCRIPT = """
 import hashlib, sys
 sys.path.insert(0, {here!r})
@@ -42,6 +44,7 @@ print(digest.hexdigest(), log.machine.state_digest(), log.machine.seq)
 """
 
 
+@pytest.mark.slow
 def test_results_do_not_depend_on_the_hash_seed() -> None:
     here = Path(__file__).parent
     root = str(here.parent.parent)

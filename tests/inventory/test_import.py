@@ -211,6 +211,7 @@ def test_import_id_reused_for_a_corrected_file_is_rejected(
     assert error_codes(report) == {2: "idempotency_key_reused"}
 
 
+@pytest.mark.slow
 def test_large_rows_make_small_batches(shop: CheckedStore, write: Write) -> None:
     rows = [
         f'sku-{number:03},{"x" * 250},"{{""text"": ""{"y" * 9_000}""}}"' for number in range(300)
@@ -219,6 +220,7 @@ def test_large_rows_make_small_batches(shop: CheckedStore, write: Write) -> None
     assert shop.import_file(path, kind="items").applied == 300
 
 
+@pytest.mark.slow
 def test_order_with_too_many_lines_is_rejected(shop: CheckedStore, write: Write) -> None:
     path = write("reference,sku,quantity\n" + "o1,A,1\n" * 5_001 + "o2,A,1\n")
     report = shop.import_file(path, kind="orders", on_error="skip")
@@ -310,6 +312,7 @@ def test_order_exceeding_the_command_size_is_skipped(shop: CheckedStore, write: 
     )
 
 
+@pytest.mark.slow
 def test_import_can_change_units_in_a_store_with_many_locations(write: Write) -> None:
     """A unit change checks every location for stock, so a full batch must be split."""
     with InventoryStore() as store:

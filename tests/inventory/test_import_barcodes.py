@@ -123,6 +123,7 @@ def test_rejected_item_does_not_take_its_neighbors_along(
     assert [store.get_reorder_point(sku) for sku in ("A", "FLOUR", "B")] == [1, None, 3]
 
 
+@pytest.mark.slow
 def test_many_long_barcodes_are_split_into_batches(run: Import) -> None:
     cell = "|".join([f"{number:x>120}" for number in range(100)])
     assert run("sku,barcode\n" + "".join([f"S{at}x,{cell}\n" for at in range(100)])).applied == 100

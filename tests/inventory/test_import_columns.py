@@ -283,6 +283,7 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "reversed", "json"])
 @pytest.mark.parametrize("case", ASKED.values(), ids=ASKED)
 def test_import_asks_about_a_column_that_could_change_the_result(

@@ -55,6 +55,7 @@ def test_exact_barcode_wins(shop: InventoryStore) -> None:
     assert [item.sku for item in shop.find_items("1234565")] == ["PEN"]
 
 
+@pytest.mark.slow
 def test_stock_list_names_only_new_items(shop: InventoryStore, path: Path) -> None:
     name = "杯" * 200
     rows = "".join(f"N{at},{name},1\n" for at in range(1_200))
@@ -159,6 +160,7 @@ def excel_95(*rows: list[str]) -> bytes:
     return packed({"Workbook": stream + record(0x0A)})
 
 
+@pytest.mark.slow
 def test_encoding_applies_to_excel_95(shop: InventoryStore, path: Path) -> None:
     path.write_bytes(excel_95(["sku", "on_hand"], ["Ђ-1", "3"]))
     with pytest.raises(AnswerNeeded, match="not in the encoding"):
@@ -238,6 +240,7 @@ def test_number_of_another_day_is_no_repeat(shop: InventoryStore, path: Path, te
     assert "reference_prefix" in shop.import_file(path, kind="orders").errors[0].message
 
 
+@pytest.mark.slow
 def test_encoding_of_excel_95_is_not_guessed_on_request(shop: InventoryStore, path: Path) -> None:
     path.write_bytes(excel_95(["sku", "name"], ["PEN", RUSSIAN]))
     with pytest.raises(AnswerNeeded, match="encoding"):

@@ -181,6 +181,7 @@ def test_saved_encoding_gives_way_only_to_unicode(shop: Shop, encoding: str) -> 
     assert shop.run(text.encode(encoding), "set", layout=layout).new_items == ("ČAJ",)
 
 
+@pytest.mark.slow
 def test_sheet_may_be_renamed_unless_it_is_the_location(shop: Shop) -> None:
     monday = shop.run(data := shop.workbook("Monday"))
     assert shop.run(data, layout=monday.layout).replayed == 1
@@ -270,6 +271,7 @@ def test_layout_of_an_empty_json_file_can_be_saved(shop: Shop) -> None:
     assert Layout.from_toml(layout.to_toml()) == layout
 
 
+@pytest.mark.slow
 def test_layout_loads_no_suggesting_code(shop: Shop) -> None:
     layout = shop.run("Order,Code,Qty,Status\n1,CUP,2,Shipped\n", "orders").layout
     script = f"""if True:

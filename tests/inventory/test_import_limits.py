@@ -107,6 +107,7 @@ def test_import_reads_every_workbook_format(tmp_path: Path, format: str) -> None
     assert [(each.sku, each.after) for each in report.largest_changes] == [("MUG", 12)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 @pytest.mark.parametrize("cell", [(65_535, 255), (65_535, 16_383)], ids=["large", "huge"])
 def test_import_rejects_a_cell_far_outside_the_table(
@@ -121,6 +122,7 @@ def test_import_rejects_a_zip_bomb(tmp_path: Path) -> None:
         imported(tmp_path, edited(xlsx(TABLE), b"MUG", b"M" * 9_000_000))
 
 
+@pytest.mark.slow
 def test_import_rejects_a_huge_shared_string_used_in_many_cells(tmp_path: Path) -> None:
     cells = b'<c t="s"><v>2</v></c>' * 1_000
     parts = xlsx({**TABLE, (1, 0): "x" * 1_000_000})
@@ -128,6 +130,7 @@ def test_import_rejects_a_huge_shared_string_used_in_many_cells(tmp_path: Path) 
         imported(tmp_path, edited(parts, b"</sheetData>", b"<row>%s</row></sheetData>" % cells))
 
 
+@pytest.mark.slow
 def test_import_rejects_endlessly_repeated_rows(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="repeated rows"):
         imported(tmp_path, edited(ods(TABLE), b'repeated="1"', b'repeated="200000"'))

@@ -510,6 +510,7 @@ def test_sale_may_need_the_goods_of_a_later_return(shop: Shop) -> None:
     assert shop.sold()[0] == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(6), default=2))
 def test_stock_follows_a_shop_through_exports_and_undos(shop: Shop, seed: int) -> None:
     random = Random(seed)

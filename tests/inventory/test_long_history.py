@@ -83,6 +83,7 @@ def seqs(machine: StateMachine, **options: Any) -> list[int]:
             return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(6), default=2))
 def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int

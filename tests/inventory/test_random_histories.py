@@ -58,6 +58,7 @@ class History:
         return self.send(self.commands.draw(self.log.machine.seq, self.log.now_us))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(12), default=1))
 def test_restarting_server_stays_equal_to_one_that_keeps_running(seed: int, tmp_path: Path) -> None:
     path = str(tmp_path / "store")

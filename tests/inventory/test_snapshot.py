@@ -394,6 +394,7 @@ def test_snapshot_with_a_wrong_key_count_is_rejected(
     target.assert_rejected(data, restated(data, made[1]), "has 1 keys, but its state row says 2")
 
 
+@pytest.mark.slow
 def test_bit_flips_at_the_sender_never_change_the_stock(
     made: tuple[bytes, SnapshotHead],
 ) -> None:

@@ -273,6 +273,7 @@ def test_largest_level_is_stored_exactly() -> None:
     assert log.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_commands_accept_the_maximum_number_of_lines(store: CheckedStore) -> None:
     skus = [f"{number:05}" for number in range(5_000)]
     store.execute([calls.put_item(sku) for sku in skus])

@@ -114,6 +114,7 @@ def test_backup_of_a_closed_store_fails(store: InventoryStore, backup: Path) -> 
         store.backup(backup)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["stock.db", "link"])
 def test_backup_command_copies_a_store_that_another_process_has_open(
     name: str, store: InventoryStore, path: Path, backup: Path

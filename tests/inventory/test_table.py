@@ -279,6 +279,7 @@ def test_written_rows_round_trip(rows: list[tuple[str, int]]) -> None:
             assert [(each["sku"], int(each["quantity"])) for each in found] == rows
 
 
+@pytest.mark.slow
 @given(st.lists(TEXT.filter(bool), min_size=1))
 def test_rows_written_for_a_spreadsheet_round_trip(texts: list[str]) -> None:
     with TemporaryDirectory() as folder:

@@ -200,6 +200,7 @@ def test_loss_of_the_last_segment_is_detected() -> None:
     net.check_complete()
 
 
+@pytest.mark.slow
 def test_lost_retransmission_is_requested_again() -> None:
     for seed in range(5):
         net = Net(7, seed=seed, loss=0.5)
@@ -273,6 +274,7 @@ def test_data_in_flight_is_limited_by_the_window() -> None:
     assert net.out["link"] == 0, "no receiver may be treated as a straggler"
 
 
+@pytest.mark.slow
 def test_straggler_does_not_delay_the_other_receivers() -> None:
     """One server stalls under heavy traffic. The others continue immediately, and it is served over
     its link.

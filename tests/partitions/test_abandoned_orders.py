@@ -136,6 +136,7 @@ async def test_scan_skips_reservations_known_not_to_belong_to_an_order() -> None
         assert await stock(shop) == [(10, 10), (10, 8), (10, 10)]
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_unfinishable_order_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async with stocked() as (shop, _):

@@ -72,6 +72,7 @@ async def test_retrying_a_sold_order_never_raises_unavailable() -> None:
             await shop.ship(ORDER, idempotency_key="new")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("half_way", [True, False])
 async def test_retrying_a_partly_or_fully_applied_update_never_raises_unavailable(
     half_way: bool,
@@ -106,6 +107,7 @@ async def test_order_is_completed_if_it_is_sold_just_as_the_call_times_out(lost:
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 async def test_resending_undecided_order_with_its_key_finishes_it() -> None:
     async with stocked() as (shop, clusters):
         async with client_of(clusters) as till:

@@ -40,6 +40,7 @@ def test_invalid_partition_list_is_rejected(names: list[str]) -> None:
         PartitionedClient(names)
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_client_with_the_wrong_partition_list_is_rejected_for_every_sku() -> None:
     async with memory_clusters(4) as (one, two, three, four):
@@ -198,6 +199,7 @@ async def test_concurrent_clients_create_a_single_inventory() -> None:
             assert [each.sku for each in await shop.list_items()] == sorted([A, B, C])
 
 
+@pytest.mark.slow
 async def test_partition_is_usable_while_all_others_are_down() -> None:
     async with stocked() as (_, clusters), client_of(clusters) as till:
         cut(clusters[0])

@@ -66,6 +66,7 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
     assert ended.returncode == -signal.SIGKILL
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "step",
     [
@@ -107,6 +108,7 @@ def test_cli_rejects_wrong_number_of_partitions(
     assert main(["resolve", "--all", *options]) == 2
 
 
+@pytest.mark.slow
 def test_blocking_partitioned_client_watches_exports_and_imports(
     shop: sync.PartitionedClient, tmp_path: Path
 ) -> None:

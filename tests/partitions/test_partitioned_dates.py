@@ -34,6 +34,7 @@ async def closing_time(shop: PartitionedClient) -> datetime:
     return max(each.at for each in entries)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scan_rows", [20_000, 30])
 async def test_time_is_read_from_all_partitions(scan_rows: int) -> None:
     async with stocked(config=Config(limits=Limits(page_scan_rows=scan_rows))) as (shop, _):

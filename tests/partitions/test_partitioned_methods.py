@@ -42,6 +42,7 @@ async def all_rows(listing: Any, limit: int) -> list[Any]:
             return rows
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_update_is_checked_in_all_partitions_first() -> None:
     async with stocked() as (shop, clusters):
@@ -110,6 +111,7 @@ async def test_reservation_id_encodes_its_partition() -> None:
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7, 1_000])
 @on_one_loop
 async def test_lists_are_merged_across_partitions(limit: int) -> None:

@@ -31,6 +31,7 @@ async def test_overlapping_imports_at_once_sell_each_order_once(tmp_path: Path) 
         assert await stock(shop) == [(8, 8), (7, 7), (7, 7)]
 
 
+@pytest.mark.slow
 async def test_older_export_does_not_sell_cancelled_orders(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         for status, asked in (("void", 0), ("void", 0), ("paid", 5)):

@@ -26,6 +26,7 @@ def anyio_backend() -> Any:
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 async def test_read_only_credential_can_check_commits(shared: bool) -> None:
     service = MemoryLogService()
@@ -50,6 +51,7 @@ async def test_read_only_credential_can_check_commits(shared: bool) -> None:
             await boss.check_commits(timeout=1)
 
 
+@pytest.mark.slow
 async def test_commit_check_on_an_older_server_fails_only_if_an_entry_is_stuck(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

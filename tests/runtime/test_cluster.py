@@ -57,6 +57,7 @@ async def converged(client: InventoryClient, count: int) -> list[StatusReply]:
             await anyio.sleep(0.01)
 
 
+@pytest.mark.slow
 async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast: str) -> None:
     shop = FileCluster(tmp_path, multicast=multicast)
     async with running(*(shop.server(number) for number in range(3))) as servers:
@@ -95,6 +96,7 @@ async def test_stop_transfers_leadership_and_service_continues(
             assert (await inventory.level("a")).on_hand == 5
 
 
+@pytest.mark.slow
 @both_loops
 async def test_restarted_server_keeps_its_id_and_catches_up(tmp_path: Path, multicast: str) -> None:
     """The leader caches no entries, so it reads the missing ones from its journal."""

@@ -82,6 +82,7 @@ async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
         assert not (await seller.cluster()).keys
 
 
+@pytest.mark.slow
 async def test_till_can_undo_imported_sales_but_no_other_import(tmp_path: Path) -> None:
     shop, path = FileCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
     async with (
@@ -113,6 +114,7 @@ async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path
         Cluster("shop", data_dir=tmp_path / "node", key=path)
 
 
+@pytest.mark.slow
 async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
@@ -153,6 +155,7 @@ async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path:
             await again.ship({"MUG": 1})
 
 
+@pytest.mark.slow
 async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replying() -> None:
     async with (
         testing.MemoryCluster(key=KEY) as shop,
@@ -308,6 +311,7 @@ async def test_recovered_server_keeps_its_keyring(tmp_path: Path) -> None:
         assert key.fingerprint == key_print(NEW_KEY)
 
 
+@pytest.mark.slow
 async def test_key_rotation_distinguishes_servers_with_the_same_name(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1", server_name="data")
     async with (

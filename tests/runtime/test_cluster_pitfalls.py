@@ -21,6 +21,7 @@ def anyio_backend(virtual_time: object) -> object:
     return virtual_time
 
 
+@pytest.mark.slow
 async def test_server_with_wiped_disk_returns_under_a_new_id(tmp_path: Path) -> None:
     """The new id receives the log as a learner, without a vote."""
     never = 3_600_000_000  # Otherwise the autopilot would soon give it the old id's vote.

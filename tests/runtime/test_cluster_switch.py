@@ -44,6 +44,7 @@ def in_use(server: Cluster) -> tuple[str, str]:
     return server.status().election, server.status().multicast
 
 
+@pytest.mark.slow
 async def test_servers_join_the_group_when_they_switch_to_it(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -61,6 +62,7 @@ async def test_servers_join_the_group_when_they_switch_to_it(
                     await anyio.sleep(0.01)
 
 
+@pytest.mark.slow
 async def test_servers_keep_working_if_joining_the_group_raises(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -112,6 +112,7 @@ async def open_proxied(context: TransportContext) -> Transport:
     return Proxied(await open_udp(context))
 
 
+@pytest.mark.slow
 @on_asyncio
 async def test_transport_may_resolve_host_names_itself(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

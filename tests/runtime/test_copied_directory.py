@@ -43,6 +43,7 @@ async def startup_error(copy: Cluster) -> str:
     return text
 
 
+@pytest.mark.slow
 @both_loops
 async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
     tmp_path: Path, caplog: pytest.LogCaptureFixture

@@ -45,6 +45,7 @@ async def _sell(inventory: InventoryClient, count: int) -> None:
         await inventory.ship({"MUG": 1}, reference="till")
 
 
+@pytest.mark.slow
 async def test_client_that_cannot_reach_the_leader_writes_through_followers() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
@@ -89,6 +90,7 @@ async def test_forwarded_command_tells_the_leader_which_cluster_key_was_used(mon
     assert set(seen) == {key_print(key)}
 
 
+@pytest.mark.slow
 async def test_forwarding_follows_a_leader_change() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:

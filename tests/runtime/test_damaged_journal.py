@@ -201,6 +201,7 @@ async def test_sole_server_does_not_start_without_a_sale_that_it_has_applied(tmp
         recover(directory)
 
 
+@pytest.mark.slow
 async def test_archive_of_a_lost_journal_is_kept_if_only_it_has_a_sale(tmp_path):
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
     await make_history(cluster)
@@ -221,6 +222,7 @@ async def test_archive_of_a_lost_journal_is_kept_if_only_it_has_a_sale(tmp_path)
     assert verify(directory / "contradicted-1" / STORE_FILE).seq == 12
 
 
+@pytest.mark.slow
 async def test_data_is_not_archived_while_the_journal_is_being_read_again(tmp_path, monkeypatch):
     """The reader opens the store, and would create and lock a new one after the archiving."""
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"

@@ -229,6 +229,7 @@ async def test_server_that_was_offline_learns_that_its_cluster_was_dissolved(
         await eventually(lambda: are_one(servers, stays))
 
 
+@pytest.mark.slow
 async def test_single_server_cluster_dissolves(tmp_path: Path) -> None:
     split = SplitNetwork(tmp_path, expect=1)
     async with started(split, NORTH[0], SOUTH[0]) as servers, split.client() as inventory:

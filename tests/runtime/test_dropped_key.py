@@ -55,6 +55,7 @@ async def test_shared_log_server_stops_if_its_only_key_was_dropped(tmp_path):
             assert keys_of(relay) == [key_print(NEW)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_log", [True, False])
 async def test_server_with_old_and_new_keys_discards_the_dropped_key(shared_log, tmp_path):
     # The leader forgets a silent learner after `link_idle_us`.

@@ -34,6 +34,7 @@ def flipped(data: bytes, at: int) -> bytes:
     return data[:at] + bytes([data[at] ^ (1 << at % 8)]) + data[at + 1 :]
 
 
+@pytest.mark.slow
 def test_every_reader_refuses_random_damage(path: Path) -> None:
     assert measure(path.read_bytes(), 10, seed=1) == {name: {"refused": 10} for name in READERS}
 
@@ -46,6 +47,7 @@ def damaged_at_the_ends(data: bytes) -> Iterator[bytes]:
     yield data + b"\0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", READERS)
 def test_damaged_header_or_length_does_not_hide_the_checksum(
     files: dict[str, bytes], reader: str

@@ -122,6 +122,7 @@ async def test_multicast_is_not_used_on_a_network_with_a_small_mtu(
             assert grouped(leader_of(servers)) == 0
 
 
+@pytest.mark.slow
 async def test_server_falls_back_to_unicast_if_it_cannot_join_the_multicast_group(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -149,6 +150,7 @@ async def test_server_falls_back_to_unicast_if_it_cannot_join_the_multicast_grou
             await eventually(lambda: servers[0].status().applied >= applied)
 
 
+@pytest.mark.slow
 async def test_cluster_works_if_the_transport_does_not_support_multicast(tmp_path: Path) -> None:
     class Bare:
         """A transport with only the required methods."""

@@ -24,6 +24,7 @@ def anyio_backend(virtual_time):
     return virtual_time
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sale", ["in the store", "in the journal", "in a damaged store"])
 async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, sale):
     cluster, witness_dir = short_log(tmp_path), tmp_path / "node-1"
@@ -91,6 +92,7 @@ def limit_disk(monkeypatch, directory, size_bytes):
     monkeypatch.setattr(shutil, "disk_usage", disk_usage)
 
 
+@pytest.mark.slow
 async def test_earlier_damaged_stores_make_room_for_a_repair(tmp_path, monkeypatch):
     cluster, directory = short_log(tmp_path), tmp_path / "node-3"
     async with cluster.server(1), cluster.server(2), cluster.client() as client:
@@ -108,6 +110,7 @@ async def test_earlier_damaged_stores_make_room_for_a_repair(tmp_path, monkeypat
     assert (directory / "damaged-1" / "earlier").exists(), "no more is deleted than necessary"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 async def test_server_without_room_for_a_snapshot_waits_for_room(
     tmp_path, monkeypatch, caplog, shared

@@ -168,6 +168,7 @@ def test_import_after_the_horizon_can_be_undone(store: Path, tmp_path: Path) -> 
         assert opened.level("MUG").on_hand == 4
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("shared", [False, True])
 async def test_idle_cluster_removes_the_history_and_a_stopped_server_catches_up(

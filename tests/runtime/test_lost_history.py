@@ -140,6 +140,7 @@ class TestSharedLog:
             async with site.client() as fresh:
                 assert await fresh.available("MUG") == 100
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("restored", [True, False])
     async def test_client_detects_lost_history_even_after_log_compaction(self, restored):
         async with shop(log_keep_entries=3) as (site, service), site.client() as till:
@@ -184,6 +185,7 @@ class TestSharedLog:
             await go_back(site, copy_of(service))
             assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
+    @pytest.mark.slow
     async def test_session_key_lost_in_a_restore_never_matches_another_sale(self):
         async with shop() as (site, service):
             backup = copy_of(service)
@@ -249,6 +251,7 @@ class TestSharedLog:
             async with site.client(COPY) as staging:
                 assert await staging.available("TEA") == 100
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("servers_meet", [False, True])
     async def test_client_of_a_copied_cluster_does_not_fail_over_to_the_original(
         self, servers_meet
@@ -267,6 +270,7 @@ class TestSharedLog:
             async with site.client(LIVE) as till:
                 assert await till.available("MUG") == 100
 
+    @pytest.mark.slow
     async def test_outage_is_not_mistaken_for_data_loss_if_two_clusters_share_a_name(self):
         async with shop() as (site, _), site.client() as client:
             await client.ship({"MUG": 1})
@@ -288,6 +292,7 @@ class TestSharedLog:
             problems = [each.text for each in diagnose("shop", [reply]) if not each.good]
             assert any("different histories" in text for text in problems)
 
+    @pytest.mark.slow
     async def test_servers_on_the_same_log_are_not_reported_as_duplicate_clusters(self):
         async with MemoryCluster(3, log=copy_of().open) as cluster, cluster.client() as client:
             await client.put_item("MUG")
@@ -318,6 +323,7 @@ class TestBuiltInLog:
         serving.client = lambda: InventoryClient("shop", **here)
         return serving
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("way", ["restore", "recover", "until"])
     async def test_restored_cluster_does_not_reuse_seqs_or_ids(self, way, serving, tmp_path):
         async with serving(tmp_path / "old") as client:

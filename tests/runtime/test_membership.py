@@ -101,6 +101,7 @@ async def test_leave_fails_without_a_leader(tmp_path: Path) -> None:
             await servers[0].leave(timeout=0.3)
 
 
+@pytest.mark.slow
 @both_loops
 async def test_unconfirmed_leave_raises_outcome_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -147,6 +148,7 @@ async def test_leave_fails_on_a_stopped_server(tmp_path: Path) -> None:
             await servers[0].leave()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("storage", ["journal", "memory"])
 @both_loops
 async def test_long_absent_server_catches_up_from_a_snapshot(tmp_path: Path, storage: str) -> None:

@@ -78,6 +78,7 @@ async def grown(shop: NarrowCluster, stack: AsyncExitStack, count: int) -> list[
     return servers
 
 
+@pytest.mark.slow
 async def test_replica_reads_see_acknowledged_writes(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk())
     async with AsyncExitStack() as stack:
@@ -116,6 +117,7 @@ def at(server: Cluster) -> list[Address]:
     return [server.address]
 
 
+@pytest.mark.slow
 async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk(client_deadline_us=400_000))
     async with AsyncExitStack() as stack:
@@ -126,6 +128,7 @@ async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
             await client.put_item("a")
 
 
+@pytest.mark.slow
 async def test_replica_is_promoted_when_a_voter_is_lost() -> None:
     shop = MemoryCluster(4, config=brisk(evict_after_us=200_000))
     async with shop, shop.client() as inventory:

@@ -101,6 +101,7 @@ async def test_restart_with_the_old_option_does_not_undo_a_limit_change(shared_l
         assert await kept_us(cluster, client) == WEEK
 
 
+@pytest.mark.slow
 @on_both_logs
 async def test_limit_change_waits_for_an_upgrade_which_keeps_the_limits(shared_log):
     with pytest.MonkeyPatch.context() as patch:

@@ -148,6 +148,7 @@ async def test_damage_to_the_journal_before_the_store_costs_nothing(
     assert [(found.seq, found.warning) for found in results] == [(SEQ, "")] * 3
 
 
+@pytest.mark.slow
 async def test_unreadable_entry_after_the_store_is_reported(node, break_sector, tmp_path):
     path, offset = sector_with(node, b"journaled")
     break_sector(path, offset)

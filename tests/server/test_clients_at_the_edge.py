@@ -198,6 +198,7 @@ def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> 
     assert (shop.transport, till.sockets) == ("udp", {})
 
 
+@pytest.mark.slow
 def test_far_client_replaces_connections_that_hang() -> None:
     """The round trip exceeds `client_silence_us`, so moving a link takes longer than that."""
     shop = Shop()
@@ -360,6 +361,7 @@ def test_request_for_the_leader_explains_the_tunnel() -> None:
     assert "cannot be forwarded" in str(error)
 
 
+@pytest.mark.slow
 def test_tunnel_at_the_leaders_own_address_leads_to_a_follower() -> None:
     """A handshake meant for the leader would reset the link with the follower."""
     shop = Shop()

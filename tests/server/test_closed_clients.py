@@ -6,6 +6,7 @@ import pytest
 from virtual_cluster import MS, VirtualCluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("says_goodbye", "grace_ms"), [(True, 0), (False, 5_000)])
 def test_server_stops_sending_to_departed_client(says_goodbye: bool, grace_ms: int) -> None:
     cluster = VirtualCluster(4, late=1)

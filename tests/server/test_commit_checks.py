@@ -90,6 +90,7 @@ def test_monitor_detects_stall_in_idle_cluster(
     assert monitor(cluster, server, 2) == 0
 
 
+@pytest.mark.slow
 def test_follower_detects_missing_entries_from_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     """An older leader cannot be asked for a no-op, so the follower relies on heartbeats."""
     monkeypatch.setattr(Since, "NOOP_REQUESTS", 255)

@@ -85,6 +85,7 @@ class Outsider:
 # --- two clusters meet ------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_client_data", "goes", "stays"), [((), 88, 77), ((88,), 77, 88), ((77,), 88, 77)]
 )
@@ -118,6 +119,7 @@ def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -
     assert [5 <= len(server.logged(ALARM)) <= 6 for server in (one, other)] == [True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_client_data", [False, True])
 def test_clusters_find_each_other_even_if_only_one_receives_broadcasts(
     network: VirtualNetwork, has_client_data: bool

@@ -119,6 +119,7 @@ def test_server_lost_during_discovery_does_not_block_bootstrap(
     network.finish([each for each in servers if is_replaced or each is not lost])
 
 
+@pytest.mark.slow
 def test_member_whose_only_seed_is_a_follower_finds_the_leader() -> None:
     network, servers = numbered(3, 3, 3, 3)
     for server in servers:
@@ -149,6 +150,7 @@ def test_two_complete_groups_with_different_shared_limits_both_wait() -> None:
     assert not network.clusters
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limited", [[1], [0, 1, 3]])
 def test_servers_with_different_voters_max_form_one_cluster(limited: list[int]) -> None:
     network, servers = numbered(*[5] * 5)

@@ -31,6 +31,7 @@ def logged_while(neighbour: Seal, cluster: str) -> list[LogMessage]:
     return [line for line in server.lines if "10.0.0.9:4747" in line.text]
 
 
+@pytest.mark.slow
 def test_peer_with_another_key_is_logged_once_a_minute() -> None:
     """The peer may belong to an unrelated cluster, whose beacons must not flood the log."""
     lines = logged_while(KeySeal(bytes(32)), "shop")
@@ -38,6 +39,7 @@ def test_peer_with_another_key_is_logged_once_a_minute() -> None:
     assert "this process has no key" in lines[0].text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster", ["depot", "shop"])
 def test_other_cluster_is_an_error_only_with_the_same_name(cluster: str) -> None:
     lines = logged_while(PlainSeal(), cluster)

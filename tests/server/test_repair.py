@@ -76,6 +76,7 @@ def test_stopped_learner_does_not_keep_a_dispute_open():
     shop.until(lambda: repairs(victim), 10 * SECOND)
 
 
+@pytest.mark.slow
 def test_store_is_repaired_in_a_busy_shop_whose_log_has_no_time(monkeypatch):
     monkeypatch.setattr("distinv.core.clocks.Clocks.trusted", lambda self, sets: False)
     shop = Shop()
@@ -255,6 +256,7 @@ def test_command_that_needs_history_which_no_server_has_stays_out_of_the_log(cal
     assert shop.mugs() == 2
 
 
+@pytest.mark.slow
 def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server():
     shop = Shop(4, late=1, keep=2)
     victim, new = shop.leader, shop.servers[3]
@@ -317,6 +319,7 @@ def test_receiver_does_not_wait_for_a_checking_leader_after_its_second_source_re
     shop.until(lambda: new.machine.seq == 8, 20 * SECOND)
 
 
+@pytest.mark.slow
 def test_old_rejection_does_not_make_an_idle_sender_check_every_snapshot():
     shop = Shop(4, late=1, keep=2)
     new = shop.servers[3]
@@ -406,6 +409,7 @@ def test_damaged_server_in_a_minority_does_not_fail_queries_for_the_cluster():
     assert victim.engine.repair._client_handler.reads.has_intact_peer
 
 
+@pytest.mark.slow
 def test_consecutive_repairs_slow_down():
     shop = Shop()
     victim = shop.followers[0]

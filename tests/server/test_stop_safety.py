@@ -122,6 +122,7 @@ def test_all_servers_can_be_replaced_in_turn_by_readiness_alone(servers: int, vo
     shop.sell()
 
 
+@pytest.mark.slow
 def test_voters_stay_ready_while_a_follower_is_replaced() -> None:
     shop = Shop(3)
     shop.open(3)
@@ -213,6 +214,7 @@ def test_removed_server_is_ready_once_a_learner_has_its_vote() -> None:
     assert not votes(removed)
 
 
+@pytest.mark.slow
 def test_growing_from_one_voter_to_three() -> None:
     shop = Shop(0)
     first, second, third = shop.servers = [CheckedServer(shop, number) for number in (1, 2, 3)]
@@ -227,6 +229,7 @@ def test_growing_from_one_voter_to_three() -> None:
     shop.sell()
 
 
+@pytest.mark.slow
 def test_first_server_of_a_restored_cluster_can_be_replaced_under_its_own_name() -> None:
     """`restore` does not know the server's name, so the log has another one at first."""
     shop = Shop(0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from attrs import evolve
 from virtual_cluster import MS, VirtualCluster, log_of, new_network, start
 
@@ -149,6 +150,7 @@ def test_watch_fails_over_when_its_server_crashes() -> None:
     assert cluster.till.session.current_server != home.id
 
 
+@pytest.mark.slow
 def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
     """A stalled server applies nothing, so it must not keep reporting that nothing has changed."""
     cluster = VirtualCluster(3)

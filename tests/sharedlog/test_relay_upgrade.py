@@ -88,6 +88,7 @@ async def test_new_relay_creates_a_location_before_it_knows_the_other_servers(up
         assert await settings_of(cluster) == ClusterSettings(2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sellable", [True, None], ids=["old operation", "new operation"])
 @pytest.mark.parametrize("limits", [{"quantity_max": 5}, {"keys_max": KEYS_MAX_BEFORE_PROTOCOL_3}])
 async def test_new_protocol_keeps_the_recorded_limits_while_the_relays_disagree(limits, sellable):

@@ -172,6 +172,7 @@ def test_client_prefers_a_nearby_serving_relay():
     assert chosen(0, (200, False), (30_000, True)) == 2
 
 
+@pytest.mark.slow
 @both_loops
 async def test_status_omits_departed_server_and_shows_crashed_one_as_unreachable():
     async with shop() as (_, cluster, _):
@@ -182,6 +183,7 @@ async def test_status_omits_departed_server_and_shows_crashed_one_as_unreachable
         await eventually(lambda: {s.name: s.role for s in first.cluster.status().servers} == wanted)
 
 
+@pytest.mark.slow
 async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
     metrics = ServerMetrics()
     config = evolve(quick(), timing=evolve(quick().timing, alarm_us=2_000_000))
@@ -245,6 +247,7 @@ async def test_client_can_fulfill_a_reservation_just_made_on_another_server():
             await other.ship({"MUG": 1}, location="elsewhere")
 
 
+@pytest.mark.slow
 @both_loops
 async def test_server_catches_up_from_snapshot_after_log_is_trimmed():
     async with shop(config=short_log()) as (service, cluster, client):
@@ -296,6 +299,7 @@ def lose_first_chunks(log):
         del log.blobs[name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", ["-20000", "-head"])
 async def test_log_is_not_trimmed_if_the_snapshot_lost_a_chunk(before, monkeypatch):
     losses = []
@@ -326,6 +330,7 @@ async def test_snapshot_is_kept_even_if_the_list_of_blobs_is_outdated(monkeypatc
         assert any(name.endswith("-head") for name in service.logs["shop"].blobs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missing", ["-0", "-head"])
 async def test_server_notices_reported_data_loss_while_waiting_for_a_snapshot(missing):
     async with shop(2, config=short_log()) as (service, cluster, client):
@@ -415,6 +420,7 @@ async def test_reservation_ttl_holds_despite_wrong_service_clock(wrong_by_s):
         assert await client.available("MUG", read="local") == 100
 
 
+@pytest.mark.slow
 async def test_new_limits_apply_once_every_server_has_them():
     async with shop(2) as (_, cluster, client):
         cluster._config = evolve(quick(), limits=evolve(quick().limits, quantity_max=5))
@@ -456,6 +462,7 @@ async def test_voter_and_leader_requests_are_rejected_on_a_shared_log():
             await cluster.servers[0].cluster.transfer_leadership()
 
 
+@pytest.mark.slow
 async def test_key_rotation_works_on_a_shared_log():
     old, new = new_key(), new_key()
     async with shop(key=old) as (_, cluster, client):
@@ -518,6 +525,7 @@ async def test_lost_records_are_detected_even_after_the_log_was_trimmed():
         await eventually(lambda: isinstance(unaware.failure, LogLost))
 
 
+@pytest.mark.slow
 async def test_server_reports_data_loss_in_the_log_before_it_stops():
     async with shop(1) as (service, cluster, client):
         log, back_at = service.logs["shop"].copy(), anyio.current_time() + 20
@@ -528,6 +536,7 @@ async def test_server_reports_data_loss_in_the_log_before_it_stops():
         assert records.decode_envelope_untrusted(log.records[-1].payload).lost
 
 
+@pytest.mark.slow
 async def test_reservations_survive_when_the_log_service_clock_is_corrected():
     async with shop(2) as (service, _, client):
         service.ahead_us = -120_000_000
@@ -537,6 +546,7 @@ async def test_reservations_survive_when_the_log_service_clock_is_corrected():
         assert await client.available("MUG") == 90
 
 
+@pytest.mark.slow
 @both_loops
 async def test_another_server_saves_the_snapshot_if_the_first_fails():
     async def fail():
@@ -588,6 +598,7 @@ async def test_log_is_not_trimmed_while_a_server_checks_its_snapshot(monkeypatch
         await eventually(lambda: log.trimmed > last, SNAPSHOT_DEADLINE_S)
 
 
+@pytest.mark.slow
 async def test_snapshot_that_was_begun_earlier_waits_for_a_server_that_catches_up(monkeypatch):
     install, copy_store = driver.Driver.install, driver.Driver.copy_store
     heads, is_copying = [], anyio.Event()

@@ -151,6 +151,7 @@ async def test_server_keeps_working_if_the_log_does_not_report_its_size_limit():
         assert await skus(client) == ["MUG"]
 
 
+@pytest.mark.slow
 async def test_snapshot_chunks_shrink_to_fit_the_limit():
     config = quick()
     config = evolve(config, limits=evolve(config.limits, log_keep_entries=5, log_growth_percent=0))
@@ -187,6 +188,7 @@ async def test_restore_succeeds_if_the_size_limit_is_lowered_during_upload(tmp_p
         assert await skus(client) == ["MUG"]
 
 
+@pytest.mark.slow
 async def test_oversized_batch_does_not_cause_import_to_skip_rows(tmp_path):
     skus = [f"ARTICLE-{number:04}" for number in range(400)]
     (tmp_path / "items.csv").write_text("\n".join(["sku", *skus]))

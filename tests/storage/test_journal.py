@@ -154,6 +154,7 @@ def test_read_detects_corruption_after_recovery(tmp_path: Path) -> None:
     storage.close()
 
 
+@pytest.mark.slow
 def test_reads_concurrent_with_commits_return_correct_entries(tmp_path: Path) -> None:
     entries = log_of(*(bytes([number % 256]) * (number * 13 % 1_200) for number in range(400)))
     storage = journal(tmp_path)

@@ -301,6 +301,7 @@ def torn(path: Path, files: CrashingFiles, records: list[Record]) -> None:
     storage.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(8), default=2))
 def test_recovery_survives_crash_between_segment_removals(seed: int, tmp_path: Path) -> None:
     """The recovered state is the same however many obsolete segments remain."""
@@ -391,6 +392,7 @@ def test_journal_is_corrupt_if_only_the_preallocated_segment_remains(tmp_path: P
         read_back(tmp_path)
 
 
+@pytest.mark.slow
 def test_flipped_bit_in_compacted_journal_is_detected(tmp_path: Path) -> None:
     entries = filled(tmp_path)
     storage = journal(tmp_path, KeepingFiles())

@@ -57,6 +57,7 @@ def killed(path: Path, program: str, acknowledged: int) -> int:
         return max([last, *map(int, writer.stdout.read().split())])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acknowledged", [1, 100])
 def test_killed_writer_loses_no_acknowledged_entries(acknowledged: int, tmp_path: Path) -> None:
     last = killed(tmp_path, WRITER, acknowledged)
@@ -68,6 +69,7 @@ def test_killed_writer_loses_no_acknowledged_entries(acknowledged: int, tmp_path
     storage.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acknowledged", [30, 150])
 def test_writer_killed_during_compaction_loses_no_entries(
     acknowledged: int, tmp_path: Path

@@ -234,6 +234,7 @@ def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}
 
 
+@pytest.mark.slow
 def test_suite_reports_a_safety_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     """No multicast can violate safety, so the test injects a bug into the core instead."""
     suite = MulticastSuite.of(fanout)()

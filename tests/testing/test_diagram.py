@@ -74,6 +74,7 @@ def test_diagram_describes_a_leader_failover(crash: Recording) -> None:
     )
 
 
+@pytest.mark.slow
 def test_diagram_shows_messages_to_a_crashed_server_as_lost(crash: Recording) -> None:
     tips = text_of(picture_of(crash), "title")
     assert any(re.fullmatch(r"server-\d to server-\d: .*; sent .* s, lost", tip) for tip in tips)

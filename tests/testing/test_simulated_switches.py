@@ -45,6 +45,7 @@ def test_trace_shows_each_switch_and_its_result() -> None:
     assert "switch to the multicast missing: InvalidRequest" in trace
 
 
+@pytest.mark.slow
 def test_switch_on_a_shared_log_is_rejected() -> None:
     assert "InvalidRequest" in trace_of(("ring", ""), shared_log=True, servers=1)
 

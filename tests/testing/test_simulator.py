@@ -419,6 +419,7 @@ def test_seed_ranges_generated_in_different_seconds_do_not_overlap() -> None:
     assert not set(campaign.fresh_seeds(1_800_000_000)) & set(campaign.fresh_seeds(1_800_000_001))
 
 
+@pytest.mark.slow
 def test_campaign_resumes_from_its_record_file(
     record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -429,6 +430,7 @@ def test_campaign_resumes_from_its_record_file(
     assert report["commands"] > 0
 
 
+@pytest.mark.slow
 def test_mismatched_or_invalid_record_file_is_rejected(record: Path) -> None:
     campaign.run(seeds=range(1), jobs=1, record=record)
     with pytest.raises(ConfigError, match="recorded with different code or options"):
@@ -438,6 +440,7 @@ def test_mismatched_or_invalid_record_file_is_rejected(record: Path) -> None:
         campaign.run(seeds=range(1), jobs=1, record=record)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("torn", [b'{"first":2,"la', b'{"first":2,"la\n', b"\0\0\0\n", b"{"])
 def test_torn_last_line_of_a_record_file_is_dropped(
     torn: bytes, record: Path, capsys: pytest.CaptureFixture[str]

@@ -176,6 +176,7 @@ def test_simulator_delays_voter_removal_until_the_leader_notices_a_lost_disk() -
     wait(run, lambda: run.budget.may_remove(run.servers[0]))
 
 
+@pytest.mark.slow
 def test_simulator_does_not_corrupt_a_learner_that_the_quorum_may_need() -> None:
     run = running(6, evict_us=300 * MS)
     assert run.budget.may_lose(learner_of(run), rots=True)

@@ -201,6 +201,7 @@ def test_check_option_cannot_be_combined_with_campaign_options(
     assert printed["error"]["message"].startswith(f"{given[0]} cannot be combined with --check")
 
 
+@pytest.mark.slow
 def test_check_option_reports_whether_servers_were_compared(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

@@ -52,6 +52,7 @@ def test_history_with_orders_and_late_movements_is_valid(
     assert kinds >= {"fulfill", "reverse", "apply_count", "already_counted"}
 
 
+@pytest.mark.slow
 def test_checker_detects_a_wrong_reservation(history: list[Call]) -> None:
     calls = list(history)
     at = next(at for at, call in enumerate(calls) if "reservations" in call.answer)

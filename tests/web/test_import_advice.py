@@ -307,6 +307,7 @@ def test_command_fails_if_no_row_is_usable(run, tmp_path, rows):
     assert run("import", path, "--kind", "set")[0] != 0
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_outcome_tells_what_an_import_over_http_did(call):
     good, bad = b"sku,quantity\nMUG,1\n", b"sku,quantity\nMUG,1\nVASE,1\n"

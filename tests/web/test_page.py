@@ -84,6 +84,7 @@ async def shop(server_count):
                 yield Shop(cluster, client, stock, app)
 
 
+@pytest.mark.slow
 async def test_overview_supports_search_filters_and_paging(shop):
     async def listed(query):
         return re.findall(r'<tr data-key="(.*?)"', await shop.text(f"/?{query}"))
@@ -231,6 +232,7 @@ async def test_other_sites_can_link_to_the_page_but_not_submit_forms(shop):
     assert await shop.client.available("MUG") == 5
 
 
+@pytest.mark.slow
 @both_loops
 async def test_visitor_has_the_name_and_rights_of_the_credential(shop):
     answer = await shop.sign_in(make_credential(KEY, make_claims("ramp", "read,receive")))

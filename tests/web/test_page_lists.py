@@ -105,6 +105,7 @@ async def test_location_filter_follows_the_stock(shop):
     assert keys(await shop.text("/?location=nowhere")) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_server_with_a_damaged_store_is_shown(shop):
     repair = (await shop.cluster.followers())[0].cluster._engine.repair
@@ -114,6 +115,7 @@ async def test_server_with_a_damaged_store_is_shown(shop):
     assert (await shop.text("/")).count("Data needs repair") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_servers_take_one_line_until_one_fails(shop):
     html = await shop.text("/")
@@ -428,6 +430,7 @@ async def test_review_is_compared_on_servers_that_cannot_check_the_version(shop,
 # --- Rights and text --------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_buttons_follow_the_rights_and_locations_of_the_credential(shop):
     async def buttons():
         paths = "/", MUG, EDIT, "/ui/order?id=1", COUNT, REVIEW

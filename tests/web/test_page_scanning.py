@@ -351,6 +351,7 @@ async def newest_booking(shop):
     return (await visit(shop, "/ui/history")).link("/ui/booking")
 
 
+@pytest.mark.slow
 async def test_history_returns_parts_of_a_sale_once_and_never_too_many(shop):
     async def give_back(quantity, key, **more):
         return await submit(

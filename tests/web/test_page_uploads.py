@@ -116,6 +116,7 @@ def browser(app):
     return Browser(app)
 
 
+@pytest.mark.slow
 async def test_a_stock_list_is_previewed_booked_once_and_undone(browser, client):
     content = "Code,Stock,<i>Price\nMUG,9,4.50\nVASE,3,12.00\n"
     text = await browser.upload(content, name="<b>März.csv")
@@ -136,6 +137,7 @@ async def test_a_stock_list_is_previewed_booked_once_and_undone(browser, client)
     assert (await client.available("MUG"), await client.available("VASE")) == (3, 0)
 
 
+@pytest.mark.slow
 async def test_a_new_upload_of_a_stock_list_takes_effect_again(browser, client):
     for _ in range(2):
         await browser.upload("sku,on_hand\nMUG,9\n")
@@ -146,6 +148,7 @@ async def test_a_new_upload_of_a_stock_list_takes_effect_again(browser, client):
     assert "Sold or moved since −5" in browser.text
 
 
+@pytest.mark.slow
 async def test_a_repeated_delivery_is_booked_again_only_on_request(browser, client):
     for button, result, stock in [
         ("Book the file", "Booked: 1 line.", 8),
@@ -158,6 +161,7 @@ async def test_a_repeated_delivery_is_booked_again_only_on_request(browser, clie
         assert await client.available("MUG") == stock
 
 
+@pytest.mark.slow
 async def test_undo_of_a_completed_booking_keeps_the_earlier_part(app, client, monkeypatch):
     monkeypatch.setattr(batches, "BATCH_ROWS", 1)
     browser, content = Browser(app), "sku,quantity\nMUG,3\nMUG,20\n"
@@ -176,6 +180,7 @@ async def test_undo_of_a_completed_booking_keeps_the_earlier_part(app, client, m
     assert await client.available("MUG") == 28
 
 
+@pytest.mark.slow
 async def test_undo_of_a_repeated_order_file_keeps_the_first_upload(browser, client):
     content = "order,sku,quantity\nA1,MUG,1\nA2,VASE,1\n"
     await browser.upload(content, "orders")
@@ -191,6 +196,7 @@ async def test_undo_of_a_repeated_order_file_keeps_the_first_upload(browser, cli
     assert await client.available("MUG") == 5
 
 
+@pytest.mark.slow
 async def test_file_with_only_new_cancellations_can_be_booked_and_undone(browser):
     content = "order,sku,quantity,status\nA1,MUG,1,cancelled\n"
     assert "The stock will not change" in await browser.upload(content, "orders")
@@ -247,6 +253,7 @@ async def test_columns_can_be_reassigned_without_a_question(browser, client):
     assert (await client.get_item("MUG")).name == "from Ann"
 
 
+@pytest.mark.slow
 async def test_saved_layout_does_not_carry_a_title_to_another_location(browser, client):
     for mugs, location in enumerate(("north", "south"), 1):
         await client.put_location(location)
@@ -283,6 +290,7 @@ async def test_an_outdated_preview_cannot_be_booked(browser, client):
     assert await client.available("MUG") == 5
 
 
+@pytest.mark.slow
 async def test_rejected_lines_can_be_downloaded_corrected_and_uploaded(app, client):
     browser = Browser(app, accept_language="de")
     content = 'sku,quantity,note\nMUG,2,\nMUGG,3,"a,""b""\nc,d"\n'
@@ -296,6 +304,7 @@ async def test_rejected_lines_can_be_downloaded_corrected_and_uploaded(app, clie
     assert await client.available("MUG") == 10
 
 
+@pytest.mark.slow
 async def test_an_interrupted_booking_continues_without_repeating(browser, client, monkeypatch):
     complete = batches.BatchImport._complete
 

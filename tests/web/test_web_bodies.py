@@ -22,6 +22,7 @@ async def test_every_operation_rejects_an_incomplete_body(call, headers):
     assert await last_seq(call) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_every_operation_rejects_unknown_parameters_and_fields(call):
     before = await last_seq(call)

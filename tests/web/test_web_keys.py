@@ -144,6 +144,7 @@ async def test_retry_after_a_lost_response_never_returns_503(shop, key):
     assert (await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})).status == 504
 
 
+@pytest.mark.slow
 async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key):
     async def slow_upload(scope, receive, send):
         await shop.call.app(scope, anyio.sleep_forever, send)
@@ -177,6 +178,7 @@ async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, field
         await anyio.sleep(3)
 
 
+@pytest.mark.slow
 async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     await lose_quorum(shop)
     page = await post(shop, "/ui/stocktake?id=1&version=1", {"action": "apply", "key": key})

@@ -79,6 +79,7 @@ async def test_duplicate_sku_in_a_json_body_is_rejected(call):
     assert (rejected.status, rejected.json["detail"][:20]) == (400, "Duplicate key 'MUG':")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster):
     assert (await call("GET", "/whoami")).json["name"] is None
@@ -93,6 +94,7 @@ async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster
         assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_exported_workbook_can_be_imported(call):
     book = await call("GET", "/exports/levels?format=xlsx")
