@@ -1,0 +1,145 @@
+"""How the thread of a blocking client starts, runs jobs, lends its session and ends."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextlib import nullcontext
+from contextvars import Context, ContextVar
+
+import anyio
+import pytest
+import sniffio
+
+from distinv.client import loop_thread
+from distinv.client.lending import Lender
+from distinv.client.loop_thread import LoopThread
+from distinv.errors import ConfigError, WrongEventLoop
+
+
+class Client:
+    """A resource that records what happens to it."""
+
+    def __init__(self, error=None):
+        self.log, self._error = [], error
+
+    async def __aenter__(self):
+        if self._error is not None:
+            raise self._error
+        self.log.append("entered")
+
+    async def __aexit__(self, *_):
+        self.log.append("exited")
+
+    def loop(self, backend="asyncio", **options):
+        return LoopThread(self, backend, on_end=lambda: self.log.append("ended"), **options)
+
+
+@pytest.fixture
+def loop():
+    loop = Client().loop(driver=lambda: None)
+    loop.start()
+    loop.call(lambda: None)
+    yield loop
+    loop.stop()
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_jobs_run_while_the_resource_is_open(backend):
+    client = Client()
+    loop = client.loop(backend)
+    loop.start_task_soon(lambda: client.log.append("job"))
+    loop.start()
+    thread = loop.call(threading.current_thread)
+    loop.stop()
+    assert (client.log, thread.is_alive()) == (["entered", "job", "exited", "ended"], False)
+    with pytest.raises(ConfigError, match="this Client is closed"):
+        loop.call(client.log.clear)
+    assert (len(client.log), loop.free_lender()) == (4, None)
+
+
+def test_job_that_is_submitted_after_a_stop_never_runs():
+    client = Client()
+    loop = client.loop()
+    loop.stop_soon()
+    loop.start_task_soon(lambda: client.log.append("job"))
+    loop.start()
+    loop.stop()
+    assert client.log == ["entered", "exited", "ended"]
+
+
+@pytest.mark.parametrize("errors", [1, 2])
+def test_calls_raise_the_error_of_opening_without_needless_groups(errors):
+    error = OSError("no socket") if errors == 1 else ExceptionGroup("", [OSError(), OSError()])
+    loop = Client(error).loop()
+    loop.start()
+    with pytest.raises(type(error)) as caught:
+        loop.call(lambda: None)
+    loop.stop()
+    assert caught.value is error
+
+
+def test_calls_fail_if_the_system_has_no_thread_left(monkeypatch):
+    def refuse(*_):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(loop_thread, "start_native_thread", refuse)
+    client = Client()
+    loop = client.loop()
+    loop.start()
+    assert client.log == ["ended"]
+    with pytest.raises(RuntimeError, match="new thread"):
+        loop.call(lambda: None)
+
+
+def test_call_that_the_loop_cancels_fails_instead_of_waiting_forever(loop):
+    async def cancelled():
+        asyncio.current_task().cancel()
+        await anyio.sleep_forever()
+
+    with pytest.raises(ConfigError, match="stopped during this call"):
+        loop.call(cancelled)
+
+
+def test_job_cannot_wait_for_its_own_loop(loop):
+    with pytest.raises(WrongEventLoop):
+        loop.call(loop.call, lambda: None)
+
+
+def test_job_has_its_callers_context_but_the_loops_async_library(loop):
+    library, request = sniffio.current_async_library_cvar, ContextVar("request")
+
+    def call_from_trio():
+        library.set("trio")
+        request.set(7)
+        return loop.call(lambda: (library.get(), request.get())), library.get()
+
+    assert Context().run(call_from_trio) == (("asyncio", 7), "trio")
+
+
+def test_session_is_lent_only_to_other_threads_while_it_is_on_offer(loop, monkeypatch):
+    assert loop.free_lender() is None
+    monkeypatch.setattr(Lender, "is_offering", lambda _: True)
+    assert isinstance(loop.free_lender(), Lender)
+    assert loop.call(loop.free_lender) is None
+    with monkeypatch.context() as patch:
+        patch.setattr(loop_thread, "uses_gevent", lambda: True)
+        assert loop.free_lender() is None
+
+
+def test_borrower_cannot_overtake_a_waiting_job(loop, monkeypatch):
+    monkeypatch.setattr(Lender, "is_offering", lambda _: True)
+    is_busy, may_continue = threading.Event(), threading.Event()
+    loop.start_task_soon(lambda: (is_busy.set(), may_continue.wait(30)))
+    is_busy.wait(30)
+    loop.start_task_soon(nullcontext)
+    lender = loop.free_lender()
+    may_continue.set()
+    assert lender is None
+
+
+def test_new_job_recalls_the_loan(loop, monkeypatch):
+    recalls = []
+    monkeypatch.setattr(Lender, "recall", lambda lender: recalls.append(lender))
+    loop.call(lambda: None)
+    assert len(recalls) == 1

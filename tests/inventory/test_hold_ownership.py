@@ -1,0 +1,138 @@
+"""Which commits a failed `hold` block counts as its own, and so may release."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+from inventory_kit import intercept
+
+from distinv import InventoryStore, Rejected, ReservationClosed, Unavailable, VersionMismatch, calls
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.api.hold_attempts import HoldAttempt
+from distinv.inventory.protocol.commands import Command, Kind
+
+VASE = {"VASE": 1}
+
+
+class Declined(Exception):
+    pass
+
+
+@pytest.fixture
+def store():
+    with InventoryStore(clock=lambda: 1) as store:
+        store.put_item("VASE")
+        store.receive({"VASE": 9})
+        yield store
+
+
+@pytest.fixture
+def old_store(store):
+    """A store that, like servers before protocol 4, cannot release depending on the commits."""
+
+    def reject_newer(send, call, timeout):
+        if Command(call.operations).protocol > 3:
+            raise VersionMismatch("the servers are too old")
+        return send(call, timeout)
+
+    intercept(store, "send", reject_newer)
+    return store
+
+
+def from_another_client(store, call):
+    return run_now(backend_of(store).send(call, None))
+
+
+def test_commits_inside_a_nested_block_belong_to_the_outer_block(store):
+    with suppress(Declined), store.hold(VASE, idempotency_key="outer") as cart:
+        with store.hold(VASE, idempotency_key="inner"):
+            store.commit(cart)
+            store.commit(cart)
+        raise Declined
+    assert store.get_reservation(cart).state == "released"
+
+
+def test_replays_of_its_own_commit_belong_to_the_block(store):
+    with suppress(Declined), store.hold(VASE, idempotency_key="order") as cart:
+        for _ in range(3):
+            store.commit(cart, idempotency_key="commit")
+        raise Declined
+    assert store.get_reservation(cart).state == "released"
+
+
+@pytest.mark.parametrize("failing", [0, 1])
+@pytest.mark.parametrize("entering_first", [0, 1])
+def test_neither_of_two_open_attempts_on_one_client_owns_a_commit(store, entering_first, failing):
+    backend = backend_of(store)
+    carts = [store.reserve(VASE, idempotency_key="order") for _ in range(2)]
+    attempts = [HoldAttempt(backend, cart, "order") for cart in carts]
+
+    async def release(reservation, **options):
+        await backend.send(calls.release(reservation, **options), None)
+
+    with attempts[entering_first].observing(), attempts[1 - entering_first].observing():
+        store.commit(carts[0])
+        with pytest.raises(Rejected):
+            run_now(attempts[failing].undo(release))
+    assert store.get_reservation(carts[0]).state == "committed"
+
+
+def test_release_after_the_block_does_not_claim_its_commits(store):
+    outages = [Unavailable("no server answers")]
+
+    def fail_one_release(send, call, timeout):
+        if call.operations[0].kind == Kind.RELEASE and outages:
+            raise outages.pop()
+        return send(call, timeout)
+
+    intercept(store, "send", fail_one_release)
+    with suppress(Declined), store.hold(VASE, idempotency_key="order") as cart:
+        store.commit(cart)
+        raise Declined
+    with pytest.raises(Rejected):
+        store.release(cart, if_held=True)
+    assert store.get_reservation(cart).state == "committed"
+
+
+def test_replayed_commit_fails_if_the_reservation_has_since_been_released(store):
+    with suppress(Declined), store.hold(VASE, idempotency_key="order") as cart:
+        from_another_client(store, calls.commit(cart, idempotency_key="commit"))
+        from_another_client(store, calls.release(cart))
+        with pytest.raises(ReservationClosed) as caught:
+            store.commit(cart, idempotency_key="commit")
+        raise Declined
+    assert caught.value.state == "released"
+
+
+def test_replayed_commit_succeeds_if_the_reservation_has_since_been_fulfilled(store):
+    with store.hold(VASE, idempotency_key="order") as cart:
+        from_another_client(store, calls.commit(cart, idempotency_key="commit"))
+        from_another_client(store, calls.fulfill(cart))
+        assert store.commit(cart, idempotency_key="commit").replayed
+    assert store.level("VASE").on_hand == 8
+
+
+def test_on_older_servers_block_releases_what_it_created_as_committed(old_store):
+    with suppress(Declined), old_store.hold(VASE, commit=True, idempotency_key="order") as cart:
+        raise Declined
+    assert old_store.get_reservation(cart).state == "released"
+
+
+@pytest.mark.parametrize("replays_it", [False, True])
+def test_on_older_servers_block_leaves_another_clients_commit(old_store, replays_it):
+    with suppress(Declined), old_store.hold(VASE, idempotency_key="order") as cart:
+        from_another_client(old_store, calls.commit(cart, idempotency_key="commit"))
+        if replays_it:
+            old_store.commit(cart, idempotency_key="commit")
+        raise Declined
+    assert old_store.get_reservation(cart).state == "committed"
+
+
+def test_on_older_servers_block_leaves_a_reservation_that_other_code_has_received(old_store):
+    with suppress(Declined), old_store.hold(VASE, idempotency_key="order") as cart:
+        old_store.commit(cart)
+        old_store.commit(old_store.reserve(VASE, idempotency_key="order"))
+        raise Declined
+    assert old_store.get_reservation(cart).state == "committed"
