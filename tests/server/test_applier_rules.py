@@ -118,6 +118,15 @@ def test_follower_defers_from_its_last_expected_reader_until_one_heartbeat_has_p
     assert [rig.applier.defers(now) for now in times] == [False, True, True, False]
 
 
+def test_neither_a_leader_nor_a_follower_without_one_defers(rig):
+    batches(rig)
+    rig.node.leader = None
+    assert not rig.applier.defers(START)
+    rig.lead()
+    rig.node.leader = 1
+    assert not rig.applier.defers(START)
+
+
 def test_backlog_that_has_been_started_is_not_deferred(rig):
     batches(rig)
     rig.append(2)

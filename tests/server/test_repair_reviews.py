@@ -392,6 +392,15 @@ def test_installation_ends_the_repair_and_is_reviewed_at_once(rig):
     assert rig.repair.is_due(START)
 
 
+def test_fetch_stops_once_the_store_has_passed_a_full_check(rig):
+    hear(rig, 2)
+    lose_store(rig)
+    assert rig.fetch.source == 2
+    rig.repair.on_reopened(FakeMachine(rig.log.position(20)), START)
+    review(rig)
+    assert (rig.fetch.source, rig.node.is_repairing) == (None, False)
+
+
 def test_reopened_store_serves_once_it_has_reached_the_commit_index(rig):
     lose_store(rig)
     rig.repair.on_reopened(FakeMachine(rig.log.position(19)), START)

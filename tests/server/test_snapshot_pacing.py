@@ -199,10 +199,21 @@ def test_stopped_fetch_starts_from_what_is_stored():
     assert fetch.on_deadline(5, START) == (2, SnapshotPull(b"", 0, 5, PIECE))
 
 
-def test_complete_snapshot_keeps_its_source():
+def test_last_chunk_is_cut_at_the_declared_size():
+    sink, snapshot = FakeStores(), head(10, 130)
+    fetch = fetching(sink)
+    for offset in (0, 100):
+        requests(fetch, START + offset * PACE)
+        answer(fetch, offset, START + offset * PACE, snapshot=snapshot)
+    assert (fetch.complete, len(sink.data)) == (snapshot, 130)
+
+
+def test_complete_snapshot_keeps_its_source_until_it_is_installed():
     fetch = under_way(head(10, PIECE))
     fetch.want(3, 5, START)
     assert (fetch.complete, fetch.source) == (head(10, PIECE), 2)
+    fetch.installed()
+    assert (fetch.complete, fetch.source) == (None, None)
 
 
 def test_snapshot_of_the_largest_allowed_size_is_accepted():

@@ -357,6 +357,14 @@ def test_fetch_returns_to_a_failed_leader_only_if_no_other_server_is_left(rig):
     assert [*sources, rig.fetch.source] == [4, 4, 5, 3]
 
 
+def test_reminder_of_a_failed_leader_does_not_interrupt_the_next_source(rig):
+    rig.maintenance.want(3, START)
+    rig.receive(head(25))
+    rig.maintenance.reject(START, is_damaged=True)
+    rig.maintenance.want(3, START)
+    assert rig.fetch.source == 4
+
+
 def test_oversized_snapshot_ends_the_fetch(rig):
     rig.maintenance.want(2, START)
     rig.receive(head(25, LIMITS.snapshot_bytes_max + 1), size=10)
