@@ -1,0 +1,136 @@
+"""Replaced stores and the archives of lost journals are deleted only if nothing is lost by that."""
+
+from __future__ import annotations
+
+import shutil
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from stopped_server_kit import Log, Syncs, names_in
+
+from distinv import StoreDamaged, calls
+from distinv.runtime import kept_stores
+from distinv.runtime.lost_archives import LostArchive, read_archives
+from distinv.runtime.snapshots import STORE_FILE
+
+
+def archive(data_dir, name):
+    folder = data_dir / f"outdated-{name}"
+    folder.mkdir()
+    (folder / "journal-problem").touch()
+    return folder
+
+
+def test_each_contradicted_store_moves_durably_to_a_folder_of_its_own(tmp_path, monkeypatch):
+    syncs = Syncs(monkeypatch)
+    for number in "12":
+        files = [STORE_FILE, f"{STORE_FILE}-wal"]
+        for name in files:
+            (tmp_path / name).write_text(number)
+        kept_stores.keep_contradicted(tmp_path / STORE_FILE)
+        folder = tmp_path / f"contradicted-{number}"
+        assert [(folder / name).read_text() for name in files] == [number, number]
+        assert syncs.has_name(folder)
+        assert syncs.has_name(folder / STORE_FILE)
+    assert names_in(tmp_path) == ["contradicted-1", "contradicted-2"]
+
+
+@pytest.mark.parametrize(
+    ("needed_mb", "deleted", "shortfall"),
+    [
+        (5, [], ""),
+        (6, ["damaged-2"], ""),
+        (7, ["damaged-1", "damaged-2"], ""),
+        (8, ["damaged-1", "damaged-2", "outdated-confirmed"], ""),
+        (9, [], "(9 MB needed, 5 MB free)"),
+    ],
+)
+def test_no_more_is_deleted_than_makes_room(tmp_path, monkeypatch, needed_mb, deleted, shortfall):
+    kept_stores.confirm_archive(archive(tmp_path, "confirmed"))
+    archive(tmp_path, "unconfirmed")
+    for name in "damaged-1", "damaged-2", "contradicted-1":
+        (tmp_path / name).mkdir()
+    before = names_in(tmp_path)
+    for name in before:
+        with (tmp_path / name / STORE_FILE).open("wb") as file:
+            file.truncate(1_000_000)
+
+    def disk_usage(path):
+        return SimpleNamespace(free=(10 - len(names_in(path))) * 1_000_000)
+
+    monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+    assert kept_stores.make_room(tmp_path, needed_mb * 1_000_000).partition(";")[0] == shortfall
+    assert names_in(tmp_path) == [name for name in before if name not in deleted]
+
+
+def test_first_damaged_store_makes_room_if_there_is_no_second(tmp_path, monkeypatch):
+    (tmp_path / STORE_FILE).write_bytes(bytes(10))
+    kept_stores.keep_damaged(tmp_path / STORE_FILE)
+    monkeypatch.setattr(
+        shutil, "disk_usage", lambda path: SimpleNamespace(free=0 if names_in(path) else 10)
+    )
+    assert kept_stores.make_room(tmp_path, 10) == ""
+    assert names_in(tmp_path) == []
+
+
+def test_confirmed_archive_replaces_only_the_earlier_confirmed_one(tmp_path):
+    first, second, third = (archive(tmp_path, name) for name in "abc")
+    for folder in first, second:
+        LostArchive(folder, None).settle(True)
+    assert names_in(tmp_path) == [second.name, third.name]
+    assert read_archives(tmp_path) == [LostArchive(third, None)]
+
+
+def test_contradicted_archive_is_kept_for_the_operator(tmp_path, monkeypatch):
+    syncs = Syncs(monkeypatch)
+    LostArchive(archive(tmp_path, "a"), None).settle(False)
+    assert kept_stores.contradicted_stores(tmp_path) == [tmp_path / "contradicted-1"]
+    assert syncs.has_name(tmp_path / "contradicted-1")
+    assert read_archives(tmp_path) == []
+
+
+def test_readable_archives_are_compared_from_the_shortest_on(tmp_path):
+    log = Log(calls.put_item("MUG"), calls.put_item("CUP"))
+    log.store(archive(tmp_path, "a") / STORE_FILE)
+    log.store(archive(tmp_path, "b") / STORE_FILE, 3)
+    archive(tmp_path, "c")
+    (archive(tmp_path, "d") / STORE_FILE).write_bytes(b"unreadable" * 100)
+    found = [(each.folder.name[-1], each.seq) for each in read_archives(tmp_path)]
+    assert found == [("c", 0), ("b", 1), ("a", 2)]
+
+
+def engine_with(*skus):
+    node = SimpleNamespace(is_suspect=False, has_store=True)
+    return Mock(machine=Log(*map(calls.put_item, skus)).machine, node=node)
+
+
+@pytest.fixture(scope="module")
+def lost():
+    """An archive whose commands created the items A and B."""
+    return LostArchive(None, engine_with(*"AB").machine.last_record(2))
+
+
+@pytest.mark.parametrize(
+    ("skus", "verdict"), [("A", None), ("AB", True), ("ABC", True), ("AC", False), ("ACB", False)]
+)
+def test_archive_is_judged_once_the_store_has_reached_its_seq(lost, skus, verdict):
+    assert lost.is_contained_in(engine_with(*skus)) is verdict
+
+
+def test_archive_without_commands_is_contained_in_any_history():
+    assert LostArchive(None, None).is_contained_in(engine_with()) is True
+
+
+@pytest.mark.parametrize("doubt", [{"is_suspect": True}, {"has_store": False}])
+def test_doubtful_store_judges_no_archive(lost, doubt):
+    engine = engine_with(*"AB")
+    vars(engine.node).update(doubt)
+    assert lost.is_contained_in(engine) is None
+
+
+def test_damage_that_the_comparison_finds_starts_a_repair(lost):
+    engine, damage = engine_with(*"AB"), StoreDamaged("a row is damaged")
+    engine.machine.last_record = Mock(side_effect=damage)
+    assert lost.is_contained_in(engine) is None
+    engine.repair.on_damage.assert_called_once_with(damage)
