@@ -33,12 +33,13 @@ def input_on(*descriptors):
 class Lock:
     """A lock whose timed wait runs the next step of the script, instead of waiting."""
 
-    def __init__(self, sleep):
-        self._sleep, self._is_locked = sleep, False
+    def __init__(self, sleep, woken):
+        self._sleep, self._woken, self._is_locked = sleep, woken, False
 
     def acquire(self, blocking=True, timeout=None):
         if self._is_locked and blocking:
             self._sleep("nap", timeout)
+            self._woken.append(not self._is_locked)
         was_free, self._is_locked = not self._is_locked, True
         return was_free
 
@@ -87,9 +88,11 @@ class Rig:
 
     def __init__(self, patch):
         patch.setattr(selectors.DefaultSelector, "select", lambda _, timeout: self._poll(timeout))
-        patch.setattr(lending, "native_lock", lambda: Lock(self._sleep))
+        patch.setattr(lending, "native_lock", lambda: Lock(self._sleep, self.woken))
         patch.setattr(lending, "monotonic_us", lambda: NOW)
         self.session = Session("first")
+        self.woken = []
+        """For each wait on a lock, whether it ended before its timeout."""
         self.needs_loop, self.has_socket, self.is_open = False, True, True
         self.on_wait = lambda: input_on(DESCRIPTOR)
         self.ready, self.sent, self.waits, self.results = [], [], [], []
@@ -111,10 +114,11 @@ class Rig:
             self.results.append("interrupted")
         self._is_caller = False
 
-    def start_slow_call(self):
+    def start_slow_call(self, call=None):
         """Run a call in a thread until it calls `pause`."""
+        call = call or self.call
         self._paused, self._resumed = SimpleQueue(), SimpleQueue()
-        self._thread = Thread(target=lambda: (self.call(), self._paused.put(None)), daemon=True)
+        self._thread = Thread(target=lambda: (call(), self._paused.put(None)), daemon=True)
         self._thread.start()
         self._paused.get(timeout=30)
 
@@ -125,9 +129,15 @@ class Rig:
         self._is_caller = True
         return input_on(DESCRIPTOR)
 
+    def wait_for_offer(self):
+        """Ask for the session in a thread, which pauses if it has to wait."""
+        self._steps = [self.pause]
+        self.start_slow_call(lambda: self.results.append(self.lender.is_offering()))
+
     def finish_slow_call(self):
         self._resumed.put(None)
         self._thread.join(30)
+        self._is_caller = False
 
     def _poll(self, timeout):
         if self._is_caller:
@@ -257,6 +267,17 @@ def test_caller_waits_briefly_for_a_loop_that_is_about_to_sleep(napping):
     assert [how for how, _ in napping.sleeps] == ["nap"]
     napping.call()
     assert (napping.results, napping.sent) == ([None], [])
+
+
+def test_waiting_caller_is_woken_by_the_next_offer(napping):
+    napping.wait_for_offer()
+    napping.sleep(napping.finish_slow_call)
+    assert (napping.results, napping.woken) == ([True], [True, False])
+
+
+def test_recall_ends_a_nap(napping):
+    napping.sleep(napping.lender.recall)
+    assert napping.woken == [True]
 
 
 def test_recall_prevents_loans_until_the_loop_has_had_a_turn(rig):
