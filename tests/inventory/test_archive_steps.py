@@ -1,0 +1,109 @@
+"""The pace and size of the steps that remove archived history, which all servers must share."""
+
+from contextlib import closing
+
+import pytest
+from history_kit import IMPOSSIBLE, History, receive
+
+from distinv import UnknownCount, UnknownReservation, calls
+from distinv.api import query_builders
+from distinv.api.calls import together
+from distinv.config import MILLISECOND
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.rejections import Reason
+
+
+def steps(shop):
+    """Run the removal, and return the seq that each step has reached."""
+    reached = []
+    while (due_us := shop.machine.due_us) is not None:
+        shop.now_us = due_us
+        shop.append()
+        reached.append(shop.machine.horizon.removed[0])
+    return reached
+
+
+def archive_and_remove(shop, seq, step_lines=1_000):
+    shop.run(shop.archiving(seq, step_lines))
+    return steps(shop)
+
+
+def test_each_step_follows_a_pause():
+    shop = History()
+    shop.run(shop.archiving(shop.delivery, step_lines=1))
+    for _ in range(2):
+        assert shop.machine.due_us == shop.now_us + 40 * MILLISECOND
+        shop.now_us = shop.machine.due_us
+        shop.append()
+    assert shop.machine.due_us is None
+
+
+@pytest.mark.parametrize(("step_lines", "commands"), [(3, 1), (4, 2), (6, 2), (7, 3)])
+def test_step_ends_with_the_command_that_uses_up_its_lines(step_lines, commands):
+    shop = History()
+    archive_and_remove(shop, shop.delivery)
+    archive_and_remove(shop, shop.machine.seq)
+    start = shop.machine.seq
+    for _ in range(8):  # Each costs one line for its effect, and two for its levels.
+        last = shop.run(calls.receive({"MUG": 1, "CUP": 1}))
+    reached = [seq for seq in archive_and_remove(shop, last, step_lines) if seq > start]
+    assert reached[1] - reached[0] == commands
+
+
+def test_lines_of_a_reservation_count_towards_a_step():
+    shop = History()
+    for _ in range(4):
+        last = shop.run(calls.reserve({"MUG": 1}, commit=True))
+    assert archive_and_remove(shop, last, step_lines=3)[-4:] == [last - 3, last - 2, last - 1, last]
+
+
+def test_removal_includes_commands_that_have_not_been_flushed():
+    other, shop = History(), History()
+    for each in other, shop:
+        seq = each.run(receive(1, reference="note"))
+    shop.run(other.archiving(seq))
+    assert steps(shop) == [seq]
+    assert (shop.machine.last_record(seq), shop.machine.problems()) == (None, [])
+
+
+def test_references_of_protocol_2_are_removed_with_their_commands():
+    shop = History(protocol=2)
+    seq = shop.run(receive(1, reference="note"))
+    shop.machine.flush()
+    shop.configure(4)
+    archive_and_remove(shop, seq)
+    assert shop.machine.problems() == []
+    assert not shop.machine._database.execute("SELECT * FROM ledger_references").fetchall()
+
+
+def test_crash_before_the_flush_loses_the_whole_step(tmp_path):
+    shop = History(path=tmp_path / "store")
+    shop.run(shop.archiving(shop.delivery))
+    shop.machine.flush()
+    steps(shop)
+    shop.machine.abandon()
+    with closing(StateMachine(shop.machine.path)) as restarted:
+        assert restarted.last_record(shop.delivery) is not None
+        assert restarted.problems() == []
+
+
+def test_finished_reservations_and_stocktakes_are_gone_before_the_first_step():
+    shop = History()
+    shop.run(calls.reserve({"MUG": 1}), calls.release(1), calls.open_count())
+    shop.run(shop.archiving(shop.run(calls.discard_count(1))))
+    with pytest.raises(UnknownReservation, match="archived"):
+        shop.read(query_builders.get_reservation(1))
+    with pytest.raises(UnknownCount, match="archived"):
+        shop.read(query_builders.get_count(1))
+
+
+def test_history_stays_after_a_rejected_archive():
+    shop = History()
+    right = fingerprint(shop.record(shop.delivery))
+    other = together((Archive(shop.delivery, right ^ 1, 0, 9),), None)
+    assert shop.rejection(other) == Reason.OTHER_HISTORY
+    assert shop.rejection(shop.archiving(shop.delivery), IMPOSSIBLE) == Reason.TOO_FEW
+    assert shop.machine.due_us is None
+    shop.run(calls.reverse(shop.delivery))
