@@ -146,3 +146,11 @@ def test_new_keys_do_not_expire_at_the_time_to_which_the_store_returns(backup, t
         write_state(database, replace(database.state, keys_expired_us=time_of(4)))
     rewind(store, 3)
     assert state_of(store).keys_expired_us < state_of(store).time_us == time_of(4)
+
+
+def test_second_rewind_to_the_same_point_skips_its_numbers_once(backup, tmp_path):
+    store = shutil.copy(backup, tmp_path / "copy")
+    rewind(store, 7)
+    skips = state_of(store).skips
+    rewind(store, 7)
+    assert state_of(store).skips == skips
