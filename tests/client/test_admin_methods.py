@@ -1,4 +1,4 @@
-"""What the client's administrative methods request, and how they read the responses."""
+"""The requests of the administrative methods, and their handling of the responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the client's backend asks of its session, and how it reports the session's failures."""
+"""The requests that the backend makes of its session, and its reports of failures."""
 
 from __future__ import annotations
 

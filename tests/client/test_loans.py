@@ -1,4 +1,4 @@
-"""Who owns the session after each way in which a loan can end.
+"""Ownership of the session after each way in which a loan can end.
 
 The loop's sleeps and the caller's waits are scripted, so every interleaving is exact.
 """

@@ -1,4 +1,4 @@
-"""What a log entry does besides its commands: time, settings, validation, damage and flushes."""
+"""The effects of an entry besides its commands: time, settings, validation, damage and flushes."""
 
 import sqlite3
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""What a server reads from its state machine: queries, hints, digests and checks for damage."""
+"""Reads from the state machine: queries, hints, digests and checks for damage."""
 
 import pytest
 from inventory_kit import VOTERS, Log

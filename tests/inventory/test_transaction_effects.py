@@ -1,4 +1,4 @@
-"""What a command leaves behind: its stored effects and former units, or nothing if rolled back."""
+"""The stored effects and former units of a command, and their removal by a rollback."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""What a salvage proves, guesses, takes off sale or refuses, on histories of a few commands."""
+"""The rules by which a salvage proves, guesses, takes off sale or refuses, on short histories."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `verify` says about a journal, a foreign addition to a store, and a shared log."""
+"""The reports of `verify` on a journal, a foreign addition to a store, and a shared log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one review concludes from the store and the reports, and when the next one is due."""
+"""The conclusions of one review of the store and the reports, and the time of the next."""
 
 from __future__ import annotations
 
