@@ -258,3 +258,34 @@ def test_store_with_a_relative_path_follows_its_renamed_directory(
         assert units_after_a_crash(renamed / path.name) == 1
         (renamed / f"{path.name}.lock").unlink()
         assert store.backup(tmp_path / "backup.db").seq == 2
+
+
+def test_renamed_store_removes_its_own_foreign_log_and_not_its_successors(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(path.parent)
+    with InventoryStore(path.name) as store:
+        store.put_item("A")
+        renamed = path.parent.rename(tmp_path / "renamed")
+        path.parent.mkdir()
+        Path(f"{path}-wal").touch()
+        replace_with_a_copy(renamed / f"{path.name}-wal")
+        with pytest.raises(StorageError, match="removed, moved or replaced"):
+            store.receive({"A": 1})
+        assert Path(f"{path}-wal").exists()
+        assert not (renamed / f"{path.name}-wal").exists()
+
+
+def test_checkpoint_reports_a_failing_disk_as_a_storage_error(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*arguments: object) -> None:
+        raise OSError("Input/output error")
+
+    machine = StateMachine(str(path))
+    checkpoint = machine.checkpointer()
+    with monkeypatch.context() as patch:
+        patch.setattr(os.path, "samestat", fail)
+        with pytest.raises(StorageError, match="cannot be synced"):
+            checkpoint()
+    machine.abandon()

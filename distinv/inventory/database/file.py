@@ -12,7 +12,7 @@ import os
 import sqlite3
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from shlex import quote
 from threading import Lock
@@ -62,8 +62,9 @@ class _OpenFile(NamedTuple):
         return self._is_at(self.path) or self._is_at(self.given_path)
 
     def current_path(self) -> str:
-        if not self._is_at(self.path) and self._is_at(self.given_path):
-            return os.path.abspath(self.given_path)
+        with suppress(OSError):  # Messages about a failing disk need a path too.
+            if not self._is_at(self.path) and self._is_at(self.given_path):
+                return os.path.abspath(self.given_path)
         return self.path
 
     def _is_at(self, path: str) -> bool:
@@ -304,9 +305,10 @@ class StoreFile:
         """
         if self._store is None or not self._store.is_in_place():
             return
-        for file in self._wal_files:
+        real_path = os.path.realpath(self.path)  # The directory may have been renamed.
+        for suffix, file in zip(("-wal", "-shm"), self._wal_files):
             if not file.is_in_place():
-                Path(file.path).unlink(missing_ok=True)
+                Path(f"{real_path}{suffix}").unlink(missing_ok=True)
 
 
 def _copy_log(path: str) -> bool:
