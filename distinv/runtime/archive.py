@@ -28,7 +28,8 @@ from distinv.storage.lock import LOCK_FILE, locked
 _BEGUN = re.compile(r"(dissolv|outdat)ing-([0-9a-f]{16})")
 _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
 CONTRADICTED = "contradicted-"
-"""Prefix of the stores that `kept_stores.py` keeps. They never move into an archive."""
+UNCOMPARED = "uncompared-"
+"""Prefixes of the stores that `kept_stores.py` must keep. They never move into an archive."""
 _SUCCESSOR = "successor"
 _JOURNAL_PROBLEM = "journal-problem"
 
@@ -95,7 +96,7 @@ def _move_all(data_dir: Path, folder: Path) -> None:
     for name in sorted(os.listdir(data_dir)):
         if (
             name not in (LOCK_FILE, KEYRING_FILE)
-            and not name.startswith(CONTRADICTED)
+            and not name.startswith((CONTRADICTED, UNCOMPARED))
             and not _BEGUN.fullmatch(name)
             and not _DONE.fullmatch(name)
         ):

@@ -6,9 +6,11 @@ are deleted when their space is needed, because nothing readable in them contrad
 `contradicted-<n>/` holds a store with commands that the cluster's history lacks. It may be their
 only copy, so the server never deletes it.
 
-The archive of a lost journal (`archive.py`) can become either. It is kept until its store has been
-compared with the cluster's history. If that contains it, the archive gets a file `confirmed`, and
-is deleted when its space is needed or the next such archive is confirmed.
+`uncompared-<n>/` holds a store that could not be read when it was replaced. It is kept until
+`uncompared_stores.py` has decided which of the two it becomes.
+
+The archive of a lost journal (`archive.py`) awaits the same decision. If it is released, it gets a
+file `released`, and is deleted when its space is needed or the next such archive is released.
 """
 
 from __future__ import annotations
@@ -19,55 +21,75 @@ from itertools import count
 from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory
-from distinv.runtime.archive import CONTRADICTED, archives_of_lost_journals
+from distinv.runtime.archive import CONTRADICTED, UNCOMPARED, archives_of_lost_journals
 from distinv.storage.failures import disk_failure
 
 _FIRST_DAMAGED = "damaged-1"
 _LATEST_DAMAGED = "damaged-2"
-_CONFIRMED = "confirmed"
+_RELEASED = "released"
 
 
 def keep_damaged(store: Path) -> None:
     """Move a closed, damaged store out of the way. Raises StorageError."""
-    folder = store.with_name(_FIRST_DAMAGED)
-    if folder.exists():
-        folder = store.with_name(_LATEST_DAMAGED)
-    shutil.rmtree(folder, ignore_errors=True)
-    _move(store, folder)
+    _move(store, _vacate_damaged(store.parent))
 
 
 def keep_contradicted(store: Path) -> None:
     """Move a closed store to a new folder that is never deleted. Raises StorageError."""
-    _move(store, _next_contradicted(store.parent))
+    _move(store, _unused_name(store.parent, CONTRADICTED))
 
 
-def _next_contradicted(data_dir: Path) -> Path:
-    folders = (data_dir / f"{CONTRADICTED}{number}" for number in count(1))
+def keep_uncompared(store: Path) -> None:
+    """Move a closed store to a new folder that awaits its comparison. Raises StorageError."""
+    _move(store, _unused_name(store.parent, UNCOMPARED))
+
+
+def _vacate_damaged(data_dir: Path) -> Path:
+    """Return the path for the next damaged store, and delete the store that had it."""
+    folder = data_dir / _FIRST_DAMAGED
+    if folder.exists():
+        folder = data_dir / _LATEST_DAMAGED
+    shutil.rmtree(folder, ignore_errors=True)
+    return folder
+
+
+def _unused_name(data_dir: Path, prefix: str) -> Path:
+    folders = (data_dir / f"{prefix}{number}" for number in count(1))
     return next(folder for folder in folders if not folder.exists())
 
 
-def unconfirmed_archives(data_dir: Path) -> list[Path]:
-    """Return the archives of lost journals that await their comparison. Raises OSError."""
+def uncompared_stores(data_dir: Path) -> list[Path]:
+    """Return the folders that await their comparison, or none if they cannot be listed now."""
+    try:
+        folders = sorted(data_dir.glob(f"{UNCOMPARED}*"))
+        for archive in archives_of_lost_journals(data_dir):
+            if not (archive / _RELEASED).exists():
+                folders.append(archive)
+    except OSError:
+        return []
+    return folders
+
+
+def _released_archives(data_dir: Path) -> list[Path]:
     archives = archives_of_lost_journals(data_dir)
-    return [archive for archive in archives if not (archive / _CONFIRMED).exists()]
+    return [archive for archive in archives if (archive / _RELEASED).exists()]
 
 
-def _confirmed_archives(data_dir: Path) -> list[Path]:
-    archives = archives_of_lost_journals(data_dir)
-    return [archive for archive in archives if (archive / _CONFIRMED).exists()]
-
-
-def confirm_archive(archive: Path) -> None:
-    """Record that the cluster has all that is readable in an archive. Raises OSError."""
-    for earlier in _confirmed_archives(archive.parent):
+def release(folder: Path) -> Path:
+    """Allow one of the `uncompared_stores` to be deleted, and return its path. Raises OSError."""
+    data_dir = folder.parent
+    if folder.name.startswith(UNCOMPARED):
+        return folder.rename(_vacate_damaged(data_dir))
+    for earlier in _released_archives(data_dir):
         shutil.rmtree(earlier, ignore_errors=True)
-    (archive / _CONFIRMED).touch()
+    (folder / _RELEASED).touch()
+    return folder
 
 
-def keep_contradicted_archive(archive: Path) -> None:
-    """Turn an archive into a folder that is never deleted. Raises OSError."""
-    archive.rename(_next_contradicted(archive.parent))
-    sync_directory(archive.parent)
+def mark_contradicted(folder: Path) -> None:
+    """Turn one of the `uncompared_stores` into a folder that is never deleted. Raises OSError."""
+    folder.rename(_unused_name(folder.parent, CONTRADICTED))
+    sync_directory(folder.parent)
 
 
 def contradicted_stores(data_dir: Path) -> list[Path]:
@@ -100,7 +122,7 @@ def make_room(data_dir: Path, needed_bytes: int) -> str:
         if free_bytes >= needed_bytes:
             return ""
         folders = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
-        folders += _confirmed_archives(data_dir)
+        folders += _released_archives(data_dir)
         if free_bytes + sum(map(_size_of, folders)) >= needed_bytes:
             for folder in folders:
                 shutil.rmtree(folder, ignore_errors=True)

@@ -7,12 +7,14 @@ Each check is a task of the server loop, and reads its files in a worker thread:
   passing fault of a disk marks an intact store. Normally another server then replaces it. If none
   can, as when the servers share that disk, the server checks its own file in full, and opens it
   again if it passes.
-- The archive of a lost journal may hold commands that the cluster lacks (`lost_archives.py`).
+- A store that was set aside may hold commands that the cluster lacks (`uncompared_stores.py`).
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Protocol
 
 from distinv._util import clock
@@ -24,10 +26,11 @@ from distinv.inventory.database.contents import Database
 from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy
+from distinv.runtime import kept_stores
 from distinv.runtime.journal_repair import can_repair_journal
-from distinv.runtime.lost_archives import read_archives
 from distinv.runtime.resources import Plan
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.runtime.uncompared_stores import UncomparedStore
 from distinv.runtime.workers import Workers
 from distinv.server.engine import Engine
 from distinv.server.store.snapshot_sender import SnapshotSource
@@ -143,22 +146,46 @@ class Rechecks:
             plan.observer_group.log("the journal can be read again; check the disk", "warning")
             await self._host.reopen_data()
 
-    async def compare_archives(self) -> None:
-        """Check that the cluster has the commands in the archives of lost journals."""
+    async def compare_kept_stores(self) -> None:
+        """Check that the cluster has the commands of the stores that were set aside uncompared."""
+        list_folders = partial(kept_stores.uncompared_stores, self._plan.data_dir)
+        stores: dict[Path, UncomparedStore] = {}
+        while True:
+            folders = await self._workers.run(list_folders, abandon=True)
+            stores = {folder: stores.get(folder, UncomparedStore(folder)) for folder in folders}
+            for folder in folders:
+                with suppress(OSError):  # The folder then stays, and the next round tries again.
+                    if await self._settle(stores[folder]):
+                        del stores[folder]  # Another store may get this name.
+            await self._host.sleep(self._timing.snapshot_rest_us)
+
+    async def _settle(self, store: UncomparedStore) -> bool:
+        """Release a store or keep it for the operator. Return False if it is too early to tell."""
         host = self._host
-        engine = host.engine
-        pending = await self._workers.run(partial(read_archives, self._plan.data_dir))
-        while pending:
-            await host.sleep(self._timing.compare_us)
-            if engine is not host.engine or host.renewing:
-                return  # The next engine starts its own comparison.
-            is_contained = pending[0].is_contained_in(engine)
-            if is_contained is None:
-                continue  # The store has not caught up with the archive yet, or is suspect.
-            archive = pending.pop(0)
-            await self._workers.run_as_job(partial(archive.settle, is_contained))
-            if not is_contained:
-                engine.context.log(f"this server {engine.maintenance.contradiction()}", "error")
+        if not store.is_read:
+            await self._workers.run(store.read, abandon=True)
+        if host.renewing or host.stopping:
+            return False
+        log = self._plan.observer_group.log
+        release = partial(kept_stores.release, store.folder)
+        if store.is_unreadable:
+            folder = await self._workers.run_as_job(release)
+            log(
+                f"cannot compare an earlier store with the cluster's history: {store.read_error}. "
+                f"It is in {folder}, and may be deleted to make room. If another server's disk "
+                "was rolled back, copy that folder and run `distinv salvage` on its store",
+                "warning",
+            )
+            return True
+        is_contained = store.is_contained_in(host.engine)
+        if is_contained is None:
+            return False
+        if is_contained:
+            await self._workers.run_as_job(release)
+        else:
+            await self._workers.run_as_job(partial(kept_stores.mark_contradicted, store.folder))
+            log(f"this server {host.engine.maintenance.contradiction()}", "error")
+        return True
 
 
 def _is_intact(snapshots: FileSnapshots) -> bool:

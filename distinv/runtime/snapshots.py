@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextlib import closing, suppress
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Protocol, cast
@@ -67,6 +68,15 @@ class HistoryAt(NamedTuple):
         return self.horizon.remaining(self.last) == self.horizon.remaining(record)
 
 
+class _Continuity(Enum):
+    """Whether a snapshot has the last accepted command of the store that it replaces."""
+
+    CONTINUES = auto()
+    CONTRADICTS = auto()
+    UNKNOWN = auto()
+    """The store cannot be read, perhaps only for the moment."""
+
+
 class Snapshots(Stores, Protocol):
     """Creates outgoing snapshots, and turns received chunks into a store."""
 
@@ -84,6 +94,10 @@ class Snapshots(Stores, Protocol):
         """Move the closed store to a place from which it is never deleted. Raises StorageError."""
         ...
 
+    def keep_uncompared(self) -> None:
+        """Move the closed store to a place where it awaits its comparison. Raises StorageError."""
+        ...
+
     def verify(self, head: SnapshotHead) -> None:
         """Verify the received snapshot and make it durable.
 
@@ -92,7 +106,10 @@ class Snapshots(Stores, Protocol):
         ...
 
     def last_of_lost_store(self) -> Record | None:
-        """Return the last accepted command of a store that is given up, if that can be trusted."""
+        """Return the last accepted command of a store that is given up, if that can be trusted.
+
+        Raises StorageError if the store cannot be read.
+        """
         ...
 
     def history_at(self, seq: int) -> HistoryAt:
@@ -123,47 +140,60 @@ def replace_store(
     Invariant: no snapshot overwrites a command that it lacks. A history can lose commands if a disk
     is rolled back or a shared log loses records, and the store may then be their only copy. On a
     shared log (`from_log`), all servers stop. Otherwise the majority has moved on, so the server
-    keeps its store for the operator and follows the majority.
+    keeps its store for the operator and follows the majority. A store that cannot be read is kept
+    and compared later, so that it does not hold up its own repair.
     """
     if not engine.wants(head):
         snapshots.discard()
         engine.maintenance.fetch.stop()
         return False
     try:
-        is_contradicted = _is_contradicted(engine, snapshots, head)
+        continuity = _compare(engine, snapshots, head)
     except StorageError as error:
         snapshots.discard()
         engine.snapshot_rejected(error, now)
         engine.context.log(f"cannot compare the received snapshot: {error}", "warning")
         return False
-    if is_contradicted and from_log:
+    if continuity is _Continuity.CONTRADICTS and from_log:
         snapshots.discard()
         engine.on_log_event(SnapshotDiffers(), now)
         return False
     engine.machine.abandon()
-    if is_contradicted:
+    if continuity is _Continuity.CONTRADICTS:
         snapshots.keep_contradicted()
         engine.context.log(f"this server {engine.maintenance.contradiction()}", "error")
+    elif continuity is _Continuity.UNKNOWN:
+        snapshots.keep_uncompared()
     elif engine.repair.damage:
         snapshots.set_aside()
     engine.installed(snapshots.install(head), head, now)
     return True
 
 
-def _is_contradicted(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -> bool:
-    """Return whether the snapshot lacks the store's last accepted command."""
+def _compare(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -> _Continuity:
+    """Look for the store's last accepted command in the snapshot. Raises StorageError."""
     if head.position.index <= engine.node.commit:
-        return False  # `Engine.wants` has found the snapshot's last entry in this server's log.
-    if not engine.node.has_store:
-        own_last = snapshots.last_of_lost_store()
-        return own_last is not None and not snapshots.history_at(own_last.seq).ends_with(own_last)
-    machine = cast("StateMachine", engine.machine)
-    try:
-        own_last = machine.last_record(machine.seq)
-    except StoreDamaged as damage:
-        engine.repair.on_damage(damage)  # The store is then set aside, not overwritten.
-        return False
-    return not snapshots.history_at(machine.seq).ends_with(own_last)
+        # `Engine.wants` has found the snapshot's last entry in this server's log.
+        return _Continuity.CONTINUES
+    if engine.node.has_store:
+        machine = cast("StateMachine", engine.machine)
+        seq = machine.seq
+        try:
+            own_last = machine.last_record(seq)
+        except StoreDamaged as damage:
+            engine.repair.on_damage(damage)
+            return _Continuity.UNKNOWN
+    else:
+        try:
+            own_last = snapshots.last_of_lost_store()
+        except StorageError:
+            return _Continuity.UNKNOWN
+        if own_last is None:
+            return _Continuity.CONTINUES
+        seq = own_last.seq
+    if snapshots.history_at(seq).ends_with(own_last):
+        return _Continuity.CONTINUES
+    return _Continuity.CONTRADICTS
 
 
 def last_trusted_record(directory: Path) -> Record | None:
@@ -243,6 +273,13 @@ class FileSnapshots:
 
     def set_aside(self) -> None:
         kept_stores.keep_damaged(self.data_dir / STORE_FILE)
+        self._clear_outvoted()
+
+    def keep_uncompared(self) -> None:
+        kept_stores.keep_uncompared(self.data_dir / STORE_FILE)
+        self._clear_outvoted()
+
+    def _clear_outvoted(self) -> None:
         try:
             self._outvoted.unlink(missing_ok=True)
         except OSError as error:
@@ -299,10 +336,7 @@ class FileSnapshots:
             raise disk_failure(self.data_dir, error) from error
 
     def last_of_lost_store(self) -> Record | None:
-        try:
-            return last_trusted_record(self.data_dir)
-        except StorageError:
-            return None
+        return last_trusted_record(self.data_dir)
 
     def history_at(self, seq: int) -> HistoryAt:
         try:
@@ -385,6 +419,9 @@ class MemorySnapshots:
 
     def set_aside(self) -> None:
         self._is_outvoted = False
+
+    def keep_uncompared(self) -> None:
+        self.set_aside()
 
     def keep_contradicted(self) -> None:
         self._has_contradicted = True  # Without a disk, only the alarm can be kept.

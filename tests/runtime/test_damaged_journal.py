@@ -11,11 +11,9 @@ from support.configs import with_timing
 from support.file_cluster import FileCluster, running
 from support.polling import eventually
 
-from distinv import InventoryStore
 from distinv.config import SECOND
 from distinv.errors import CorruptLog, StorageError
 from distinv.runtime import driver, kept_stores
-from distinv.runtime.lost_archives import read_archives
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
@@ -169,7 +167,7 @@ async def test_only_the_latest_lost_journal_is_kept(tmp_path):
             damage(directory, "last write")
             async with cluster.server(0) as victim:
                 await eventually(lambda: victim.status().role == "follower")
-                await eventually(lambda: not kept_stores.unconfirmed_archives(directory))
+                await eventually(lambda: not kept_stores.uncompared_stores(directory))
     assert len([*directory.glob("outdated-*")]) == 2
     assert rolled_back.exists()
 
@@ -246,16 +244,3 @@ async def test_data_is_not_archived_while_the_journal_is_being_read_again(tmp_pa
             may_finish.set()
             assert not archives
             await eventually(lambda: victim.status().seq == 11)
-
-
-def test_archive_that_cannot_be_read_is_compared_at_a_later_start(tmp_path):
-    archive = tmp_path / f"outdated-{1:016x}"
-    archive.mkdir()
-    (archive / "journal-problem").touch()
-    with InventoryStore(archive / STORE_FILE) as store:
-        store.put_item("MUG")
-    intact = (archive / STORE_FILE).read_bytes()
-    (archive / STORE_FILE).write_bytes(b"x" * len(intact))
-    assert read_archives(tmp_path) == []
-    (archive / STORE_FILE).write_bytes(intact)
-    assert [found.seq for found in read_archives(tmp_path)] == [1]

@@ -11,8 +11,10 @@ from stopped_server_kit import Log, Syncs, names_in
 
 from distinv import StoreDamaged, calls
 from distinv.runtime import kept_stores
-from distinv.runtime.lost_archives import LostArchive, read_archives
+from distinv.runtime.archive import set_aside
 from distinv.runtime.snapshots import STORE_FILE
+from distinv.runtime.uncompared_stores import UncomparedStore
+from distinv.server.peers.dissolving import Dissolved
 
 
 def archive(data_dir, name):
@@ -42,14 +44,14 @@ def test_each_contradicted_store_moves_durably_to_a_folder_of_its_own(tmp_path, 
         (5, [], ""),
         (6, ["damaged-2"], ""),
         (7, ["damaged-1", "damaged-2"], ""),
-        (8, ["damaged-1", "damaged-2", "outdated-confirmed"], ""),
+        (8, ["damaged-1", "damaged-2", "outdated-released"], ""),
         (9, [], "(9 MB needed, 5 MB free)"),
     ],
 )
 def test_no_more_is_deleted_than_makes_room(tmp_path, monkeypatch, needed_mb, deleted, shortfall):
-    kept_stores.confirm_archive(archive(tmp_path, "confirmed"))
-    archive(tmp_path, "unconfirmed")
-    for name in "damaged-1", "damaged-2", "contradicted-1":
+    kept_stores.release(archive(tmp_path, "released"))
+    archive(tmp_path, "uncompared")
+    for name in "damaged-1", "damaged-2", "contradicted-1", "uncompared-1":
         (tmp_path / name).mkdir()
     before = names_in(tmp_path)
     for name in before:
@@ -57,7 +59,7 @@ def test_no_more_is_deleted_than_makes_room(tmp_path, monkeypatch, needed_mb, de
             file.truncate(1_000_000)
 
     def disk_usage(path):
-        return SimpleNamespace(free=(10 - len(names_in(path))) * 1_000_000)
+        return SimpleNamespace(free=(11 - len(names_in(path))) * 1_000_000)
 
     monkeypatch.setattr(shutil, "disk_usage", disk_usage)
     assert kept_stores.make_room(tmp_path, needed_mb * 1_000_000).partition(";")[0] == shortfall
@@ -74,30 +76,26 @@ def test_first_damaged_store_makes_room_if_there_is_no_second(tmp_path, monkeypa
     assert names_in(tmp_path) == []
 
 
-def test_confirmed_archive_replaces_only_the_earlier_confirmed_one(tmp_path):
+def test_released_archive_replaces_only_the_earlier_released_one(tmp_path):
     first, second, third = (archive(tmp_path, name) for name in "abc")
     for folder in first, second:
-        LostArchive(folder, None).settle(True)
+        kept_stores.release(folder)
     assert names_in(tmp_path) == [second.name, third.name]
-    assert read_archives(tmp_path) == [LostArchive(third, None)]
+    assert kept_stores.uncompared_stores(tmp_path) == [third]
 
 
 def test_contradicted_archive_is_kept_for_the_operator(tmp_path, monkeypatch):
     syncs = Syncs(monkeypatch)
-    LostArchive(archive(tmp_path, "a"), None).settle(False)
+    kept_stores.mark_contradicted(archive(tmp_path, "a"))
     assert kept_stores.contradicted_stores(tmp_path) == [tmp_path / "contradicted-1"]
     assert syncs.has_name(tmp_path / "contradicted-1")
-    assert read_archives(tmp_path) == []
+    assert kept_stores.uncompared_stores(tmp_path) == []
 
 
-def test_readable_archives_are_compared_from_the_shortest_on(tmp_path):
-    log = Log(calls.put_item("MUG"), calls.put_item("CUP"))
-    log.store(archive(tmp_path, "a") / STORE_FILE)
-    log.store(archive(tmp_path, "b") / STORE_FILE, 3)
-    archive(tmp_path, "c")
-    (archive(tmp_path, "d") / STORE_FILE).write_bytes(b"unreadable" * 100)
-    found = [(each.folder.name[-1], each.seq) for each in read_archives(tmp_path)]
-    assert found == [("c", 0), ("b", 1), ("a", 2)]
+def test_uncompared_store_does_not_move_into_an_archive(tmp_path):
+    kept_stores.keep_uncompared(tmp_path / STORE_FILE)
+    set_aside(tmp_path, Dissolved(1, 2))
+    assert kept_stores.uncompared_stores(tmp_path) == [tmp_path / "uncompared-1"]
 
 
 def engine_with(*skus):
@@ -108,7 +106,7 @@ def engine_with(*skus):
 @pytest.fixture(scope="module")
 def lost():
     """An archive whose commands created the items A and B."""
-    return LostArchive(None, engine_with(*"AB").machine.last_record(2))
+    return UncomparedStore(None, is_read=True, last=engine_with(*"AB").machine.last_record(2))
 
 
 @pytest.mark.parametrize(
@@ -119,7 +117,7 @@ def test_archive_is_judged_once_the_store_has_reached_its_seq(lost, skus, verdic
 
 
 def test_archive_without_commands_is_contained_in_any_history():
-    assert LostArchive(None, None).is_contained_in(engine_with()) is True
+    assert UncomparedStore(None, is_read=True).is_contained_in(engine_with()) is True
 
 
 @pytest.mark.parametrize("doubt", [{"is_suspect": True}, {"has_store": False}])

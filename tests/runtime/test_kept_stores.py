@@ -14,6 +14,7 @@ from support.file_cluster import running
 from support.polling import eventually
 
 from distinv import InventoryStore
+from distinv.runtime import snapshots
 from distinv.runtime.snapshots import STORE_FILE
 
 pytestmark = pytest.mark.anyio
@@ -24,9 +25,21 @@ def anyio_backend(virtual_time):
     return virtual_time
 
 
+def fail_first_read(monkeypatch):
+    read_store = snapshots.read_store
+
+    def fail(store, read):
+        monkeypatch.setattr(snapshots, "read_store", read_store)
+        raise OSError("Input/output error")
+
+    monkeypatch.setattr(snapshots, "read_store", fail)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("sale", ["in the store", "in the journal", "in a damaged store"])
-async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, sale):
+@pytest.mark.parametrize(
+    "sale", ["in the store", "in the journal", "in a damaged store", "in a damaged, misread store"]
+)
+async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, monkeypatch, sale):
     cluster, witness_dir = short_log(tmp_path), tmp_path / "node-1"
     servers = map(cluster.server, (1, 2, 3))
     async with running(*servers) as (first, second, _), cluster.client() as client:
@@ -37,7 +50,9 @@ async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, 
     async with running(*map(cluster.server, (1, 2))) as (first, _), cluster.client() as client:
         await client.ship({"MUG": 9}, reference="paid")
         await eventually(lambda: first.status().seq == 11)
-    if sale == "in a damaged store":
+    if "misread" in sale:
+        fail_first_read(monkeypatch)
+    if "damaged" in sale:
         with closing(sqlite3.connect(witness_dir / STORE_FILE)) as database, database:
             database.execute("UPDATE locations SET version = 77")
     if sale == "in the journal":  # The server has crashed before it flushed its store.
@@ -55,11 +70,12 @@ async def test_store_that_a_snapshot_contradicts_is_kept_and_reported(tmp_path, 
         await anyio.sleep(35)  # The messages that were queued for the witness expire.
         async with cluster.server(1) as witness:
             await eventually(lambda: witness.status().seq == 30)
+            await eventually(lambda: witness.status().snapshot_problem)
         async with cluster.server(1) as witness:
             assert "contradicted-1" in witness.status().snapshot_problem
             (witness_dir / "contradicted-1").rename(tmp_path / "kept")
             assert witness.status().snapshot_problem == ""
-    if sale != "in a damaged store":
+    if "damaged" not in sale:
         with InventoryStore(tmp_path / "kept" / STORE_FILE) as kept:
             assert len(kept.ledger(reference="paid")) == 1
 

@@ -13,8 +13,10 @@ from distinv import Limits, StorageError, StoreDamaged, calls
 from distinv.api.blocking import run_now
 from distinv.config import SECOND, Config, Timing
 from distinv.inventory.apply.machine import StateMachine
+from distinv.runtime import kept_stores
 from distinv.runtime.recheck import Rechecks
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.runtime.uncompared_stores import READS_MAX
 
 TIMING = Timing()
 REST, IDLE = TIMING.snapshot_rest_us, TIMING.compare_us
@@ -204,30 +206,75 @@ def test_empty_store_and_store_with_checksums_need_no_verification(log, host):
     host.copy_store.assert_not_awaited()
 
 
-@pytest.fixture
-def archive(log, tmp_path):
-    folder = tmp_path / "outdated-1"
-    folder.mkdir()
-    (folder / "journal-problem").touch()
-    log.store(folder / STORE_FILE)
-    return folder
+@pytest.fixture(params=["outdated", "uncompared"])
+def keep(request, log, tmp_path):
+    """A function that adds a store which awaits its comparison, and returns the store's file."""
+
+    def keep(number=1):
+        folder = tmp_path / f"{request.param}-{number}"
+        folder.mkdir()
+        (folder / "journal-problem").touch()
+        log.store(folder / STORE_FILE)
+        return folder / STORE_FILE
+
+    return keep
+
+
+def compare(host, *steps):
+    """Run a round of comparisons, and another after each step. Return the unsettled folders."""
+    host.script = list(steps)
+    with pytest.raises(Stop):
+        run_now(host.checks.compare_kept_stores())
+    return kept_stores.uncompared_stores(host.data_dir)
+
+
+def history_without_the_delivery():
+    return Log(calls.put_item("MUG"), calls.put_item("CUP")).machine
 
 
 @pytest.mark.parametrize("units", [1, 2])
-def test_archive_is_settled_when_the_store_has_caught_up(host, archive, units):
+def test_kept_store_is_settled_when_the_server_has_caught_up(host, keep, units):
+    store = keep()
     cluster = Log(calls.put_item("MUG"), voters=THREE)
     host.engine.machine = cluster.machine
-    host.script = [nothing, lambda: cluster.send(calls.receive({"MUG": units}))]
-    run_now(host.checks.compare_archives())
-    is_contained = units == 1
-    assert (archive / "confirmed").exists() == is_contained
-    assert names_in(host.data_dir) == [archive.name if is_contained else "contradicted-1"]
-    assert host.engine.context.log.called != is_contained
+    assert compare(host, *[nothing] * READS_MAX) == [store.parent]
+    assert compare(host, lambda: cluster.send(calls.receive({"MUG": units}))) == []
+    is_contradicted = units == 2
+    assert (names_in(host.data_dir) == ["contradicted-1"]) == is_contradicted
+    assert host.log.called == is_contradicted
 
 
-@pytest.mark.parametrize("change", [replace_engine, begin_renewal])
-def test_comparison_ends_with_its_engine(log, host, archive, change):
+def test_kept_store_is_not_settled_while_the_engine_is_replaced(log, host, keep):
+    store = keep()
     host.engine.machine = log.machine
-    host.script = [lambda: change(host)]
-    run_now(host.checks.compare_archives())
-    assert not (archive / "confirmed").exists()
+    begin_renewal(host)
+    assert compare(host, nothing) == [store.parent]
+
+
+def test_kept_store_is_compared_when_a_read_error_has_passed(host, keep):
+    store = keep()
+    intact = store.read_bytes()
+    store.write_bytes(b"x" * len(intact))
+    host.engine.machine = history_without_the_delivery()
+    compare(host, *[nothing] * (READS_MAX - 2), lambda: store.write_bytes(intact))
+    assert names_in(host.data_dir) == ["contradicted-1"]
+
+
+def test_kept_stores_with_lasting_damage_are_logged_and_bounded(host, keep):
+    for number in range(5):
+        keep(number).write_bytes(b"unreadable" * 100)
+    assert compare(host, *[nothing] * (READS_MAX - 1)) == []
+    assert names_in(host.data_dir) in (["outdated-4"], ["damaged-1", "damaged-2"])
+    assert host.log.call_count == 5
+    assert "cannot compare an earlier store" in host.log.call_args.args[0]
+
+
+def test_kept_store_does_not_inherit_the_verdict_on_an_earlier_one_of_its_name(log, host):
+    def keep_store_of(history):
+        history.store(host.data_dir / STORE_FILE)
+        kept_stores.keep_uncompared(host.data_dir / STORE_FILE)
+
+    host.engine.machine = log.machine
+    keep_store_of(log)
+    compare(host, lambda: keep_store_of(Log(calls.put_item("CUP"))))
+    assert kept_stores.contradicted_stores(host.data_dir)
