@@ -47,8 +47,12 @@ def as_json(value: object) -> bytes:
     """Like `to_json`, but return the encoded JSON."""
     import msgspec  # The command line starts without it.
 
-    # msgspec handles attrs classes itself, and the hook converts other mappings to dicts.
-    return msgspec.json.encode(_encodable(value), enc_hook=dict)
+    return msgspec.json.encode(_encodable(value), enc_hook=_as_builtin)
+
+
+def _as_builtin(value: Any) -> Any:
+    """Convert a string or mapping whose class msgspec does not know."""
+    return str(value) if isinstance(value, str) else dict(value)
 
 
 def _encodable(value: Any) -> Any:

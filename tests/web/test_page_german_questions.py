@@ -56,7 +56,7 @@ def importer_texts():
 def test_every_text_of_the_importer_has_a_german_translation():
     texts = set(importer_texts())
     assert "ignore the column" in texts
-    assert texts - {*GERMAN.phrases} == set(), "add these to de_importer.toml"
+    assert texts - {*GERMAN.phrases, *GERMAN.templates} == set(), "add these to de_importer.toml"
 
 
 @pytest.mark.slow

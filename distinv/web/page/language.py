@@ -10,6 +10,7 @@ from importlib.resources import files
 
 from attrs import frozen
 
+from distinv._util import messages
 from distinv.model import Item
 from distinv.web.page.phrases import translate
 
@@ -40,13 +41,15 @@ class Language:
     """Translations, keyed by the English text."""
     phrases: Mapping[str, str]
     """Translations of the importer's texts, with `{}` for their variable parts."""
+    templates: Mapping[str, str]
+    """Translations of the templates of the importer's messages."""
 
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
 
     def message(self, text: str) -> str:
         """Translate a text of the importer, and start it with a capital letter."""
-        text = translate(text, self.phrases)
+        text = translate(messages.translate(text, self.templates), self.phrases)
         return text[:1].upper() + text[1:]
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
@@ -92,9 +95,19 @@ def _catalog(name: str) -> dict[str, str]:
     return tomllib.loads((files(__package__) / f"{name}.toml").read_text("utf-8"))
 
 
+def _catalogs(folder: str) -> dict[str, str]:
+    """Merge the catalogs in a folder."""
+    merged: dict[str, str] = {}
+    for path in sorted((files(__package__) / folder).iterdir(), key=str):
+        merged.update(tomllib.loads(path.read_text("utf-8")))
+    return merged
+
+
 LANGUAGES = {
-    "en": Language("en", ".", ",", {}, {}),
-    "de": Language("de", ",", ".", _catalog("de"), _catalog("de_importer")),
+    "en": Language("en", ".", ",", {}, {}, {}),
+    "de": Language(
+        "de", ",", ".", _catalog("de"), _catalog("de_importer"), _catalogs("de_importer")
+    ),
 }
 
 
