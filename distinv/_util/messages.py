@@ -27,6 +27,14 @@ class Message(str):
         return (self.template,), dict(self.values)
 
 
+def term(word: str) -> Message:
+    """Mark a word of distinv's own vocabulary as translatable, such as the role of a column.
+
+    This is for texts that are not literals in the code. Never pass a user's data.
+    """
+    return Message(word.replace("{", "{{").replace("}", "}}"))
+
+
 def join_messages(separator: str, parts: Iterable[str]) -> Message:
     """Join texts like `str.join`. The separator and each part can be a message."""
     values = {f"part{number}": part for number, part in enumerate(parts)}
