@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from distinv import InventoryStore
-from distinv.files.booking.import_history import _IMPORTED
+from distinv.files.booking.marks import _IMPORTED
 from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Kind, PutItem
 from distinv.inventory.protocol.history import LATE_KINDS, NON_MOVING_KINDS, SIDE_EFFECTS, SIGNALS

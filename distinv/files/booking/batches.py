@@ -21,6 +21,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from distinv._util.messages import Message
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.errors import (
@@ -35,18 +36,20 @@ from distinv.errors import (
     TooManyLines,
     Unavailable,
 )
-from distinv.files.booking.import_history import note_of_import
 from distinv.files.booking.importing import (
     ATTEMPTS_MAX,
     BATCH_BYTES,
     IN_FLIGHT_MAX,
     Import,
+    PartReader,
     ShowProgress,
     in_parts,
 )
+from distinv.files.booking.marks import note_of_import
 from distinv.files.booking.reimport import without_booked
+from distinv.files.booking.tally import WITH_A_TOTAL
 from distinv.files.checking.names import Problem
-from distinv.files.checking.preview import key_of
+from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow, Op
 from distinv.inventory.protocol.commands import (
@@ -84,21 +87,38 @@ class Batch:
     """
 
     def halves(self) -> list[Batch]:
+        """Split in the middle, into parts with keys of their own."""
         middle = len(self.rows) // 2
-        parts = {"a": self.rows[:middle], "b": self.rows[middle:]}
-        return [Batch(self.number, rows, self.part + name) for name, rows in parts.items()]
-
-    def stable_halves(self) -> list[Batch]:
-        """Split by a bit of each level's first line, which skipping other rows does not change."""
-        bits = {key_of(row): row.line >> len(self.part) & 1 for row in reversed(self.rows)}
         return [
-            Batch(self.number, rows, self.part + name)
-            for bit, name in enumerate("ab")
-            if (rows := [row for row in self.rows if bits[key_of(row)] == bit])
+            Batch(self.number, self.rows[:middle], self.part + "a"),
+            Batch(self.number, self.rows[middle:], self.part + "b"),
         ]
 
+    def stable_halves(self) -> list[Batch]:
+        """Split so that a row gets the same part's key in every run, even if others are skipped.
+
+        One bit of the number of a level's first line chooses the half for all rows of that level.
+        Each further split uses the next bit.
+        """
+        bit = 1 << len(self.part)
+        first_lines: dict[Key, int] = {}
+        halves: dict[str, list[ImportRow]] = {"a": [], "b": []}
+        for row in self.rows:
+            first_line = first_lines.setdefault(key_of(row), row.line)
+            halves["b" if first_line & bit else "a"].append(row)
+        return [Batch(self.number, rows, self.part + name) for name, rows in halves.items() if rows]
+
     def increases_first(self) -> Batch:
+        """Return the batch with its decreases last, so that they can use the added stock."""
         return evolve(self, rows=sorted(self.rows, key=lambda row: row.quantity < 0))
+
+
+@frozen
+class _InFlight:
+    """A batch that has been sent, with the backend's handle for awaiting its outcome."""
+
+    batch: Batch
+    begun: Any
 
 
 _START = Batch(0, ())
@@ -112,12 +132,18 @@ class BatchImport(Import):
     """Whether an earlier run used the same import id for different rows, which stops this one."""
 
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
-        total = since_total = 0
+        """Reject the lines that name one of these items or locations.
+
+        An unknown item such as "Total" is ignored instead, if its quantity proves it to be the sum
+        of all lines above, or of those since the previous total.
+        """
+        total = 0
+        since_total = 0
         for row in self._rows():
             if self.tally.is_excluded(row.line):
                 continue
             if is_total(row.sku) and row.sku in items and row.quantity in (total, since_total):
-                self.tally.ignore(row.line, "with a total")
+                self.tally.ignore(row.line, WITH_A_TOTAL)
                 since_total = 0
                 continue
             problem = items.get(row.sku) or locations.get(row.location)
@@ -128,17 +154,23 @@ class BatchImport(Import):
 
     async def prepare(self) -> None:
         """Preview the changes, and reject the rows that would fail against the current stock."""
-        if self._is_rerun or self.kind.name in ("items", "count"):
-            return
-        run, parts = self._backend.run_blocking, self._parts()
-        while part := await run(partial(next, parts, None)):
+        if self._is_rerun:
+            return  # The stock already includes some of the batches.
+        if self.kind.name in ("items", "count"):
+            return  # These move no stock.
+        backend = self._backend
+        parts = self._parts()
+        while part := await backend.run_blocking(partial(next, parts, None)):
             rows = [row for batch in part for row in batch.rows]
-            await self.preview.load(self._backend, await run(partial(self.preview.unknown, rows)))
-            await run(partial(self._simulate, part))
+            missing_levels = await backend.run_blocking(partial(self.preview.unknown, rows))
+            await self.preview.load(backend, missing_levels)
+            await backend.run_blocking(partial(self._simulate, part))
 
     def _simulate(self, part: Iterable[Batch]) -> None:
-        for each in part:
-            batch = each.increases_first() if self.depends_on_order(each) else each
+        """Add batches to the preview, operation by operation, and reject rows that lack stock."""
+        for batch in part:
+            if self.depends_on_order(batch):
+                batch = batch.increases_first()  # `send` would do the same after a shortage.
             groups = [batch.rows]
             if self.kind.name != "set":  # The rows of a `set` import are independent.
                 groups = [rows for _, rows in self._ops(batch)]
@@ -149,7 +181,11 @@ class BatchImport(Import):
     # --- batches --------------------------------------------------------------------------------
 
     def batches(self) -> Iterator[Batch]:
-        """Yield the batches in file order. An empty one has only a key to use up."""
+        """Yield the batches in file order, without their ignored and rejected rows.
+
+        If the rejected lines go to a file, a batch that has only such lines is yielded empty, so
+        that its key gets used up.
+        """
         for number, chunk in enumerate(self._chunks(), 1):
             active = [row for row in chunk if row.line not in self.tally.ignored]
             kept = [row for row in active if row.line not in self.tally.rejected]
@@ -158,18 +194,28 @@ class BatchImport(Import):
 
     def _chunks(self) -> Iterator[list[ImportRow]]:
         """Split the rows by count and size. The same rows always give the same chunks."""
-        rows, details, size = self._rows(), self.details, 0
+        rows = self._rows()
+        if self._booked:  # An undo has left a part of this file booked.
+            rows = without_booked(rows, self._booked, self.tally)
+        # Counts of one item must be added up, so those of a stocktake form a single command.
+        may_split = self.kind.count is None
         chunk: list[ImportRow] = []
-        for row in without_booked(rows, self._booked, self.tally) if self._booked else rows:
-            full = len(chunk) >= BATCH_ROWS or size > BATCH_BYTES
-            if full and self.kind.count is None and row.line != chunk[-1].line:
+        size_bytes = 0
+        for row in rows:
+            is_full = len(chunk) >= BATCH_ROWS or size_bytes > BATCH_BYTES
+            # The rows of one line stay together, because a line has a single outcome.
+            if is_full and may_split and row.line != chunk[-1].line:
                 yield chunk
-                chunk, size = [], 0
+                chunk = []
+                size_bytes = 0
             chunk.append(row)
-            size += row.size_bytes + (details.size_bytes(row.sku) if details.barcodes else 0)
+            size_bytes += row.size_bytes
+            if self.details.barcodes:
+                size_bytes += self.details.size_bytes(row.sku)
         yield chunk
 
     def _parts(self) -> Iterator[list[Batch]]:
+        """Group the batches into portions of work for a thread. An empty one counts as a row."""
         return in_parts(self.batches(), lambda batch: len(batch.rows) or 1)
 
     def depends_on_order(self, batch: Batch) -> bool:
@@ -178,64 +224,87 @@ class BatchImport(Import):
         # Rows with equal metadata form one operation, which adds them up.
         if not self._may_reorder or all(row.about == rows[0].about for row in rows):
             return False
-        last_increase = {key_of(row): at for at, row in enumerate(rows) if row.quantity > 0}
+        last_increase = {key_of(row): index for index, row in enumerate(rows) if row.quantity > 0}
         return any(
-            row.quantity < 0 and at < last_increase.get(key_of(row), 0)
-            for at, row in enumerate(rows)
+            row.quantity < 0 and index < last_increase.get(key_of(row), 0)
+            for index, row in enumerate(rows)
         )
 
     def _ops(self, batch: Batch) -> list[Op]:
+        """Return the operations of a batch, each with the rows to blame if it is rejected."""
         ops = self.kind.ops(batch.rows, Metadata(note=note_of_import(self.import_id)))
         if self.kind.name != "items":
             return ops
-        return [(each, rows) for item, rows in ops for each in self.details.complete(item)]
+        with_details: list[Op] = []
+        for item, rows in ops:
+            for operation in self.details.complete(item):  # Adds barcodes and reorder points.
+                with_details.append((operation, rows))
+        return with_details
 
     def _command(self, batch: Batch, no_op: Operation | None = None) -> Call[Accepted]:
         """Build the command for a batch, or a no-op with its key. It is safe to retry."""
         # An undo finds a batch by its key or by its note, which rows can replace with their own.
         needs_key = self._run.has_keys or all(row.about.note for row in batch.rows)
         key = f"{self.import_id}:{batch.number}{batch.part}" if needs_key else None
-        return calls.together([no_op] if no_op else [each for each, _ in self._ops(batch)], key)
+        if no_op is not None:
+            return calls.together([no_op], key)
+        return calls.together([operation for operation, _ in self._ops(batch)], key)
 
     # --- sending --------------------------------------------------------------------------------
 
     async def send(self, show: ShowProgress, *, skip: bool) -> None:
         """Send the batches. Stop at the first rejected line, unless `skip` is true."""
-        backend, run = self._backend, self._backend.run_blocking
-        await self.details.check_servers(backend)
-        new = await run(partial(self._created, "location", self._names.new_locations))
-        for names in in_parts(new, lambda _: 1, 1_000):
-            puts = [calls.put_location(name, sellable=None) for name in names]
-            await backend.send(calls.execute(puts), None)
-        sent: deque[tuple[Batch, Any]] = deque()
-        limit = 1 if self._is_rerun else IN_FLIGHT_MAX  # A rerun must stop at the first mismatch.
-        parts, ready, has_begun = self._parts(), deque[Batch](), False
-        while ready or (ready := deque(await run(partial(next, parts, ())))):
-            batch = ready.popleft()
-            # A batch that may be sent again in another order must not be overtaken.
-            while sent and (len(sent) == limit or self.depends_on_order(sent[-1][0])):
-                await self._complete(*sent.popleft())
-                show(self.tally.settled, self.first_pass.lines)
+        await self.details.check_servers(self._backend)
+        await self._create_locations()
+        in_flight: deque[_InFlight] = deque()
+        is_first = True
+        async for batch in PartReader(self._backend, self._parts()):
+            while self._must_wait_for(in_flight):
+                await self._complete_oldest(in_flight, show)
             if self._has_id_conflict or (self.tally.rejected and not skip):
                 break
-            if not has_begun and batch.number > 1:
+            if is_first and batch.number > 1:
                 await self._use_up_key(_START)
-            has_begun = True
+            is_first = False
             if batch.rows:
                 await self._create_items(batch)
-                sent.append((batch, await self._begin(batch)))
+                in_flight.append(_InFlight(batch, await self._begin(batch)))
             else:
                 await self._use_up_key(batch)
-        while sent:
-            await self._complete(*sent.popleft())
-            show(self.tally.settled, self.first_pass.lines)
+        while in_flight:
+            await self._complete_oldest(in_flight, show)
+
+    def _must_wait_for(self, in_flight: Sequence[_InFlight]) -> bool:
+        """Return whether a batch must complete before the next one can be sent."""
+        if not in_flight:
+            return False
+        if self._is_rerun:
+            return True  # A rerun must stop at the first batch that differs from the earlier run.
+        # A batch that may be sent again in another order must not be overtaken.
+        return len(in_flight) == IN_FLIGHT_MAX or self.depends_on_order(in_flight[-1].batch)
+
+    async def _complete_oldest(self, in_flight: deque[_InFlight], show: ShowProgress) -> None:
+        oldest = in_flight.popleft()
+        await self._complete(oldest.batch, oldest.begun)
+        show(self.tally.settled, self.first_pass.lines)
+
+    async def _create_locations(self) -> None:
+        """Create the missing locations that valid rows name, before any batch needs them."""
+        find_new = partial(self._created, "location", self._names.new_locations)
+        new = await self._backend.run_blocking(find_new)
+        for names in in_parts(new, lambda name: 1, limit=1_000):
+            puts = [calls.put_location(name, sellable=None) for name in names]
+            await self._backend.send(calls.execute(puts), None)
 
     async def _begin(self, batch: Batch, no_op: Operation | None = None) -> Any:
+        """Send a batch, or a no-op with its key. Return the handle for awaiting the outcome."""
         return await self._backend.begin(self._command(batch, no_op), None)
 
     async def _create_items(self, batch: Batch) -> None:
         """Create the missing items of a stock list, in the file's units."""
-        skus = dict.fromkeys(row.sku for row in batch.rows) if self.kind.name == "set" else ()
+        if self.kind.name != "set":
+            return
+        skus = dict.fromkeys(row.sku for row in batch.rows)
         puts: list[Operation] = []
         for sku in filter(self._names.is_new, skus):
             puts += self.details.complete(PutItem(sku, unit=self._units.of_new_items.get(sku)))
@@ -244,118 +313,194 @@ class BatchImport(Import):
 
     async def _use_up_key(self, batch: Batch) -> None:
         """Keep a rerun from applying a skipped batch, which the user imports from another file."""
-        known = next((sku for sku, item in self._names.items.items() if item is not None), None)
-        if known is not None and self.kind.name != "items" and self._run.has_keys:
-            no_op = PutItem(known, about=Metadata(note=note_of_import(self.import_id)))
-            with suppress(IdempotencyKeyReused):
-                await self._backend.end(await self._begin(batch, no_op))
+        if self.kind.name == "items" or not self._run.has_keys:
+            return  # Applying such rows twice is harmless.
+        existing = next((sku for sku, item in self._names.items.items() if item is not None), None)
+        if existing is None:
+            return  # The no-op needs an item to leave unchanged.
+        no_op = PutItem(existing, about=Metadata(note=note_of_import(self.import_id)))
+        with suppress(IdempotencyKeyReused):
+            await self._backend.end(await self._begin(batch, no_op))
 
     async def _complete(self, batch: Batch, begun: Any) -> None:
         """Wait for a batch, and retry until each of its lines is applied or rejected."""
-        rest, attempts = batch, 1
+        rest = batch
+        attempts = 1
         while True:
             try:
                 outcome = await self._backend.end(begun)
             except (Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
-                if (attempts := attempts + 1) > ATTEMPTS_MAX:
+                attempts += 1
+                if attempts > ATTEMPTS_MAX:
                     raise
             except IdempotencyKeyReused as used:
                 if self._backend.is_partitioned:
-                    raise
-                found = await self._backend.query(query_builders.command_at(used.original_seq))
-                effects = effects_of(found.rows[0])
-                is_mark = effects[0].about.reason == SPLIT and effects[0].kind != Kind.SET_ON_HAND
-                if is_mark and self.kind.name in ("set", "count"):
-                    return await self._send_parts(rest.stable_halves())
-                return self._reconcile(batch, effects)
+                    raise  # Reading the earlier command needs a single cluster.
+                await self._follow_earlier_run(batch, rest, used.original_seq)
+                return
             except (Rejected, NotFound, InvalidRequest) as error:
-                if isinstance(error, InsufficientStock) and self.depends_on_order(rest):
-                    rest = rest.increases_first()
-                elif parts := await self._split(rest, error):
-                    return await self._send_parts(parts)
-                else:
-                    rest = await self._without_rejected(rest, error)
-                    if not rest.rows or self.is_stopped:
-                        return None
+                retry = await self._handle_rejection(rest, error)
+                if retry is None:
+                    return
+                rest = retry
             else:
                 self.tally.seq = max(self.tally.seq, outcome.seq)
-                return self.tally.accept({row.line for row in rest.rows}, replayed=outcome.replayed)
+                self.tally.accept({row.line for row in rest.rows}, replayed=outcome.replayed)
+                return
             begun = await self._begin(rest)
+
+    async def _handle_rejection(self, batch: Batch, error: DistinvError) -> Batch | None:
+        """Reorder, split or reduce a rejected batch. Return what to send again under its key."""
+        if isinstance(error, InsufficientStock) and self.depends_on_order(batch):
+            return batch.increases_first()
+        if parts := await self._split(batch, error):
+            await self._send_parts(parts)
+            return None
+        rest = await self._without_rejected(batch, error)
+        if not rest.rows or self.is_stopped:
+            return None
+        return rest
 
     async def _split(self, batch: Batch, error: DistinvError) -> Sequence[Batch]:
         """Return the parts in which to retry a rejected batch, or nothing if that cannot help."""
+        if len(batch.rows) <= 1:
+            return ()
         reason, _ = reason_of(error)
         # A rejection without a seq applies to the whole command, which may be too large.
-        whole = type(error) is InvalidRequest and error.seq is None
-        if self.kind.name == "items" or not self._run.has_keys:
-            too_large = isinstance(error, TooManyLines) or reason == Reason.HISTORY_TOO_LONG
-            return batch.halves() if (whole or too_large) and batch.rows[1:] else ()
-        lines = set({key_of(row): row.line for row in batch.rows}.values())
-        too_long = reason in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK) and len(lines) > 1
-        # A rerun finds the mark in the history, which needs a single cluster.
-        if too_long and self.kind.name in ("set", "count") and not self._backend.is_partitioned:
-            row, about = batch.rows[0], Metadata(SPLIT, note=note_of_import(self.import_id))
-            mark: Operation = PutItem(row.sku, about=about)
-            if self._claims is not None and not self._claims.may("catalogue"):
-                mark = Adjust((LineRow(row.sku, 1), LineRow(row.sku, -1)), row.location, about)
-            await self._backend.end(await self._begin(batch, mark))
+        concerns_whole = type(error) is InvalidRequest and error.seq is None
+        is_harmless_twice = self.kind.name == "items" or not self._run.has_keys
+        if is_harmless_twice:
+            is_too_large = isinstance(error, TooManyLines) or reason == Reason.HISTORY_TOO_LONG
+            return batch.halves() if concerns_whole or is_too_large else ()
+        if reason in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK) and self._can_split(batch):
+            await self._record_split(batch)
             return batch.stable_halves()
-        if whole and batch.rows[1:]:
+        if concerns_whole:
             raise error  # No particular row is at fault, so none may be skipped.
         return ()
 
+    def _can_split(self, batch: Batch) -> bool:
+        """Return whether a batch of counted quantities can be split so that a rerun can follow."""
+        if self.kind.name not in ("set", "count"):
+            return False
+        if self._backend.is_partitioned:
+            return False  # A rerun finds the split in the history, which needs a single cluster.
+        # `stable_halves` separates neither the rows of one level nor those of one line.
+        line_by_level = {key_of(row): row.line for row in batch.rows}
+        return len(set(line_by_level.values())) > 1
+
+    async def _record_split(self, batch: Batch) -> None:
+        """Use the batch's key for a no-op that tells a rerun to send the parts instead."""
+        row = batch.rows[0]
+        about = Metadata(SPLIT, note=note_of_import(self.import_id))
+        no_op: Operation = PutItem(row.sku, about=about)
+        if self._claims is not None and not self._claims.may("catalogue"):
+            # This needs no further right, but shows up in the ledger.
+            no_op = Adjust((LineRow(row.sku, 1), LineRow(row.sku, -1)), row.location, about)
+        await self._backend.end(await self._begin(batch, no_op))
+
     async def _send_parts(self, parts: Sequence[Batch]) -> None:
+        """Send the parts of a split batch one by one, until a rejected line stops the import."""
         for part in parts:
             if not self.is_stopped:
                 await self._complete(part, await self._begin(part))
 
     async def _without_rejected(self, batch: Batch, error: DistinvError) -> Batch:
         """Reject the rows that caused `error`, and return the rest of the batch."""
-        rows, tally = batch.rows, self.tally
+        rows = batch.rows
         if isinstance(error, InsufficientStock):
             await self._backend.run_blocking(partial(self.reject_shortages, rows, error.shortages))
         elif isinstance(error, NotFound | ItemDiscontinued):
-            skus, locations = {row.sku for row in rows}, {row.location for row in rows}
-            query = query_builders.unknown(sorted(skus), sorted(locations))
-            self.reject_unknown(await self._backend.query(query), rows)
-        if tally.rejected.keys().isdisjoint([row.line for row in rows]):
-            _, suspects = self._ops(batch)[error.operation]
-            # A rejection that concerns an item has its SKU as the first value.
-            keys = {key_of(row) for row in suspects if row.sku in reason_of(error)[1][:1]}
-            for row in [row for row in rows if key_of(row) in keys] or suspects:
-                tally.reject_for(row.line, error)
-        rest = [row for row in rows if row.line not in tally.rejected]
-        is_first = batch.number == 1 and not batch.part
-        if not rest and not self.is_stopped and (tally.keeps_problems or is_first):
-            await self._use_up_key(batch if tally.keeps_problems else _START)
+            # One query finds all such rows, which saves a retry for each of them.
+            skus = sorted({row.sku for row in rows})
+            locations = sorted({row.location for row in rows})
+            unknown = await self._backend.query(query_builders.unknown(skus, locations))
+            self.reject_unknown(unknown, rows)
+        if not any(row.line in self.tally.rejected for row in rows):
+            self._reject_suspects(batch, error)
+        rest = [row for row in rows if row.line not in self.tally.rejected]
+        if not rest and not self.is_stopped:
+            await self._record_skipped(batch)
         return evolve(batch, rows=rest)
 
+    def _reject_suspects(self, batch: Batch, error: DistinvError) -> None:
+        """Reject the rows of the item that an error names, or else all of the failed operation."""
+        _, suspects = self._ops(batch)[error.operation]
+        _, values = reason_of(error)
+        # A rejection that concerns an item has its SKU as the first value.
+        levels = {key_of(row) for row in suspects if row.sku in values[:1]}
+        if levels:
+            suspects = [row for row in batch.rows if key_of(row) in levels]
+        for row in suspects:
+            self.tally.reject_for(row.line, error)
+
+    async def _record_skipped(self, batch: Batch) -> None:
+        """Leave the key that a rerun needs, after all rows of a batch have been rejected."""
+        if self.tally.keeps_problems:  # The rows will be imported from the file of rejected lines.
+            await self._use_up_key(batch)
+        elif batch.number == 1 and not batch.part:
+            await self._use_up_key(_START)
+
+    # --- reruns ---------------------------------------------------------------------------------
+
+    async def _follow_earlier_run(self, batch: Batch, rest: Batch, seq: int) -> None:
+        """Settle a batch whose key an earlier run has used for another command, at `seq`.
+
+        `rest` is the batch without the rows that this run has rejected.
+        """
+        found = await self._backend.query(query_builders.command_at(seq))
+        effects = effects_of(found.rows[0])
+        # A row of a stock list can have the same reason as the no-op.
+        was_split = effects[0].about.reason == SPLIT and effects[0].kind != Kind.SET_ON_HAND
+        if was_split and self.kind.name in ("set", "count"):
+            await self._send_parts(rest.stable_halves())
+        else:
+            self._reconcile(batch, effects)
+
     def _reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record the outcome of a batch whose key an earlier run has used for different rows."""
-        affected = {(each.item.sku, "") for each in effects if each.item is not None}
-        for each in effects:
-            affected |= {(line.sku, line.location) for line in each.lines}
-            if isinstance(each.subject, CountRow):
-                affected |= {(line.sku, each.subject.location) for line in each.subject.lines}
+        """Tell from an earlier run's effects whether it skipped rows, or imported another file."""
+        affected = _affected_levels(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
-        (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
-        earlier = evolve(batch, rows=sent)
-        same = bool(sent) and any(
-            use.hash == payload_hash(Command(self._command(each).operations))
-            for each in (earlier, earlier.increases_first())
-        )
-        left_out = self.kind.name != "items" and not any(location for _, location in affected)
-        self._has_id_conflict = not same and not left_out
+        is_same = bool(sent) and self._is_command_of(evolve(batch, rows=sent), effects)
+        # The no-op of `_use_up_key` affects an item, but no location.
+        was_no_op = self.kind.name != "items" and not any(location for _, location in affected)
+        self._has_id_conflict = not is_same and not was_no_op
+        if self._has_id_conflict:
+            self._reject_id_conflict(batch)
+            return
+        skipped = Message("this line was skipped in an earlier run; import it from a separate file")
         for row in batch.rows:
-            if self._has_id_conflict:
-                message = (
-                    f"import id {self.import_id!r} was already used for different rows; the "
-                    "file, the options or the distinv version may have changed. Check the "
-                    "ledger to see which lines are missing"
-                )
-                self.tally.reject(row.line, IdempotencyKeyReused.code, message)
-            elif not same or key_of(row) not in affected:
-                message = "this line was skipped in an earlier run; import it from a separate file"
-                self.tally.reject(row.line, InvalidRequest.code, message)
-        if same:
+            if not is_same or key_of(row) not in affected:
+                self.tally.reject(row.line, InvalidRequest.code, skipped)
+        if is_same:
             self.tally.accept({row.line for row in sent}, replayed=True)
+
+    def _is_command_of(self, batch: Batch, effects: Sequence[Effect]) -> bool:
+        """Return whether the effects came from this batch, in either order that `send` tries."""
+        (key_use,) = [effect.subject for effect in effects if isinstance(effect.subject, KeyUse)]
+        return any(
+            key_use.hash == payload_hash(Command(self._command(variant).operations))
+            for variant in (batch, batch.increases_first())
+        )
+
+    def _reject_id_conflict(self, batch: Batch) -> None:
+        message = Message(
+            "import id {import_id!r} was already used for different rows; the file, the options or "
+            "the distinv version may have changed. Check the ledger to see which lines are missing",
+            import_id=self.import_id,
+        )
+        for row in batch.rows:
+            self.tally.reject(row.line, IdempotencyKeyReused.code, message)
+
+
+def _affected_levels(effects: Iterable[Effect]) -> set[Key]:
+    """Return the levels that a command changed or counted. A saved item has the location ""."""
+    levels: set[Key] = set()
+    for effect in effects:
+        if effect.item is not None:
+            levels.add((effect.item.sku, ""))
+        levels.update((line.sku, line.location) for line in effect.lines)
+        if isinstance(effect.subject, CountRow):
+            stocktake = effect.subject
+            levels.update((line.sku, stocktake.location) for line in stocktake.lines)
+    return levels

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from secrets import token_hex
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 from attrs import frozen
 
+from distinv._util.messages import Message, text_of
 from distinv.api.backend import Backend
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.reimport import has_begun, id_after_undos, still_booked
@@ -68,9 +70,17 @@ class Import(ABC):
     """The import of one file. Call `read` and then `validate`. The caller must close it."""
 
     def __init__(self, backend: Backend, table: Table, kind: FileKind, run: RunOptions) -> None:
-        self._backend, self._claims = backend, backend.claims
-        self._table, self.kind, self._run = table, kind, run
-        self.import_id = run.import_id or (table.digest if run.has_keys else token_hex(8))
+        self._backend = backend
+        self._claims = backend.claims
+        self._table = table
+        self.kind = kind
+        self._run = run
+        if run.import_id:
+            self.import_id = run.import_id
+        elif run.has_keys:
+            self.import_id = table.digest  # The same file gets the same keys, and is booked once.
+        else:
+            self.import_id = token_hex(8)  # Each run is a new import, which has its own undo.
         self._spool = Spool()
         self._is_rerun = False
         """Whether an earlier run already applied some of the batches."""
@@ -84,71 +94,118 @@ class Import(ABC):
 
     @property
     def is_stopped(self) -> bool:
+        """Whether a rejected line keeps the import from sending further commands."""
         return bool(self.tally.rejected) and self._run.on_error == "stop"
 
     # --- reading --------------------------------------------------------------------------------
 
     async def read(self, locations: Sequence[Location], show: ShowProgress) -> None:
         """Look for earlier runs, spool the rows, and look up their SKUs."""
-        backend, table, kind = self._backend, self._table, self.kind.name
-        if self._run.has_keys and not backend.is_partitioned:
-            self.import_id, undone = await id_after_undos(backend, self.import_id, kind)
-            if kind in ("receive", "adjust"):
-                self._booked = await still_booked(backend, undone, table.options.after_undo)
-        self._names = first = await self._read_rows({}, locations, show)
-        if skus := await backend.run_blocking(first.existing_skus):
-            if code := next((code for code in skus if code in first.barcodes), ""):
-                table.notes.append(
-                    f"codes that are not SKUs were read as barcodes, such as {code!r} for "
-                    f"{skus[code]!r}"
-                )
-            # Lines are added up and compared by SKU, so the file must be read again.
-            self._spool.close()
-            self._spool = Spool()
-            self._names = await self._read_rows(skus, locations, lambda done, of: None)
-            self._names.barcodes = first.barcodes
-        if self._run.has_keys and not self._run.dry_run and kind != "orders":
+        backend = self._backend
+        if self._run.has_keys and not backend.is_partitioned:  # Partitions have no undo.
+            await self._continue_after_undos()
+        self._names = await self._read_rows({}, locations, show)
+        skus_by_code = await backend.run_blocking(self._names.existing_skus)
+        if skus_by_code:
+            await self._read_again(skus_by_code, locations)
+        # Orders are not sent as numbered batches. The ledger shows which of them are booked.
+        if self._run.has_keys and not self._run.dry_run and self.kind.name != "orders":
             self._is_rerun = await has_begun(backend, self.import_id)
 
+    async def _continue_after_undos(self) -> None:
+        """Take a fresh id if this one was undone, and find the changes that are still booked."""
+        self.import_id, undone = await id_after_undos(self._backend, self.import_id, self.kind.name)
+        if self.kind.name in ("receive", "adjust"):  # Only these would book such changes twice.
+            self._booked = await still_booked(self._backend, undone, self._table.options.after_undo)
+
+    async def _read_again(
+        self, skus_by_code: Mapping[str, str], locations: Sequence[Location]
+    ) -> None:
+        """Spool the file again, with codes such as barcodes replaced by their items' SKUs.
+
+        Renaming the spooled rows would not do, because lines are added up and compared by SKU.
+        """
+        barcodes = self._names.barcodes
+        example = next((code for code in skus_by_code if code in barcodes), "")
+        if example:
+            note = Message(
+                "codes that are not SKUs were read as barcodes, such as {code!r} for {sku!r}",
+                code=example,
+                sku=skus_by_code[example],
+            )
+            self._table.notes.append(note)
+        self._spool.close()
+        self._spool = Spool()
+        self._names = await self._read_rows(skus_by_code, locations, lambda done, of: None)
+        self._names.barcodes = barcodes
+
     async def _read_rows(
-        self, skus: Mapping[str, str], locations: Sequence[Location], show: ShowProgress
+        self, skus_by_code: Mapping[str, str], locations: Sequence[Location], show: ShowProgress
     ) -> Names:
+        """Spool the file with a fresh tally, and look up the items and locations that it names."""
+        backend = self._backend
         self.tally = Tally(keeps_problems=self._run.refused_to is not None)
-        self.first_pass = first = self._first_pass()
-        self.details, first.skus = first.details, skus
-        run, steps = self._backend.run_blocking, first.run()
-        while await run(lambda: next(steps, True) is None):
-            show(0, first.lines)
-        show(0, first.lines)
-        names = await run(partial(Names, self._table, first.named, locations))
-        first.named.clear()  # This can be large.
-        await names.look_up(self._backend, has_barcode_column=self.details.has_barcode_column)
+        first_pass = self._first_pass()
+        first_pass.skus = skus_by_code
+        self.first_pass = first_pass
+        self.details = first_pass.details
+        # The pass yields None after each part of the file, so that progress can be shown.
+        steps = first_pass.run()
+        is_finished = False
+        while not is_finished:
+            is_finished = await backend.run_blocking(lambda: next(steps, "end") == "end")
+            show(0, first_pass.lines)
+        names = await backend.run_blocking(partial(Names, self._table, first_pass.named, locations))
+        first_pass.named.clear()  # This can be large.
+        await names.look_up(backend, has_barcode_column=self.details.has_barcode_column)
         return names
 
     def _first_pass(self) -> FirstPass:
+        """Create the reader that fills the spool. An import of orders substitutes its own."""
         return FirstPass(self._table, self.kind, self.tally, self._spool)
 
     # --- validation -----------------------------------------------------------------------------
 
     def validate(self, stocktake: Count | None) -> None:
-        """Reject the lines with a wrong SKU, location or item detail. A rerun skips the names."""
-        table, names, run = self._table, self._names, self._run
-        in_units = table.layout.in_units if run.in_units is None else run.in_units
-        self._units = Units(table, names.items, in_units)
+        """Reject the lines with a wrong SKU, location or item detail, and set up the preview."""
+        names = self._names
+        in_units = self._run.in_units
+        if in_units is None:
+            in_units = self._table.layout.in_units
+        self._units = Units(self._table, names.items, in_units)
         self._units.infer_unit(self._spool)
-        is_strict = run.dry_run or run.on_error == "stop"
+        # An import that skips wrong lines can leave it to the servers to find shortages.
+        is_strict = self._run.dry_run or self._run.on_error == "stop"
         self.preview = Preview(self.kind.name, names, self._units, checks_stock=is_strict)
-        items, locations = names.validate()
-        for line in stocktake.lines if stocktake else ():
-            if line.sku in names.items and not line.superseded:
-                text = (
-                    f"{line.sku!r} was counted already in this stocktake; put all counts for an "
-                    "item in one file"
+        self._validate_names(stocktake)
+        self.details.validate(names, self._spool, in_units)
+        if stocktake is not None:
+            self._merge_with_wrong_counts(stocktake)
+        self.tally.reject_incomplete(are_sums=self.kind.name != "items")
+        if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
+            raise InvalidRequest(
+                Message(
+                    "the file has {count} items, but a stocktake can have at most {limit}; split "
+                    "it into several stocktakes",
+                    count=len(names.items),
+                    limit=LIMITS.lines_per_command,
                 )
-                items.setdefault(line.sku, (InvalidRequest.code, text))
+            )
+
+    def _validate_names(self, stocktake: Count | None) -> None:
+        """Collect the problem of each unusable SKU and location, and reject their lines."""
+        table = self._table
+        names = self._names
+        items, locations = names.validate()
+        if stocktake is not None:
+            self._add_counted_already(stocktake, items)
         if self._is_rerun:
-            items, locations = {sku: text for sku, text in items.items() if is_total(sku)}, {}
+            # A rerun must repeat the first run's batches, even if the catalog has changed since.
+            # That run ignored the totals, so they must be found again.
+            items = {sku: problem for sku, problem in items.items() if is_total(sku)}
+            locations = {}
         if names.has_new and not table.is_export and not table.options.create:
+            # Line numbers and the label of a sum must not become new items.
             check_line_numbers(table, names)
             if self.kind.name == "set" and not table.has_scans:
                 items |= final_sum(self._rows(), names, self.first_pass.last_sku, self.details)
@@ -156,20 +213,30 @@ class Import(ABC):
             names.add_forbidden(self._claims, items, locations)
         if items or locations:
             self._reject_names(items, locations)
-        self.details.validate(names, self._spool, in_units)
-        if stocktake is not None:  # An item's lines are added up after their units are converted.
-            wrong = {row.sku: row.line for row in self._rows() if row.line in self.tally.rejected}
-            invalid = self.first_pass.invalid
-            wrong |= {sku: line for (sku, at), line in invalid if at == stocktake.location}
-            for row in self._spool:
-                if row.sku in wrong and not self.tally.is_excluded(row.line):
-                    self.tally.merge(row.line, wrong[row.sku])
-        self.tally.reject_incomplete(are_sums=self.kind.name != "items")
-        if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
-            raise InvalidRequest(
-                f"the file has {len(names.items)} items, but a stocktake can have at most "
-                f"{LIMITS.lines_per_command}; split it into several stocktakes"
-            )
+
+    def _add_counted_already(self, stocktake: Count, problems: dict[str, Problem]) -> None:
+        """Add a problem for each item whose count in the stocktake this file would overwrite."""
+        for line in stocktake.lines:
+            if line.sku in self._names.items and not line.superseded:
+                text = Message(
+                    "{sku!r} was counted already in this stocktake; put all counts for an item in "
+                    "one file",
+                    sku=line.sku,
+                )
+                problems.setdefault(line.sku, (InvalidRequest.code, text))
+
+    def _merge_with_wrong_counts(self, stocktake: Count) -> None:
+        """Tie the valid counts of an item to its rejected one, so that no partial sum is recorded.
+
+        The first pass has not merged them, because they are added up after converting their units.
+        """
+        wrong_lines = {row.sku: row.line for row in self._rows() if row.line in self.tally.rejected}
+        for (sku, location), line in self.first_pass.invalid:
+            if location == stocktake.location:
+                wrong_lines[sku] = line
+        for row in self._spool:
+            if row.sku in wrong_lines and not self.tally.is_excluded(row.line):
+                self.tally.merge(row.line, wrong_lines[row.sku])
 
     @abstractmethod
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
@@ -185,7 +252,7 @@ class Import(ABC):
             try:
                 row = self._converted(row)
             except NothingToDo as nothing:
-                self.tally.ignore(row.line, str(nothing))
+                self.tally.ignore(row.line, text_of(nothing))
             except InvalidRequest as error:
                 self.tally.reject_for(row.line, error)
             yield row
@@ -201,18 +268,24 @@ class Import(ABC):
 
     def reject_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
         """Reject the rows whose item or location was deleted or discontinued during the import."""
-        skus, locations = frozenset(unknown.skus), frozenset(unknown.locations)
-        retired = frozenset(unknown.discontinued if self.kind.name == "receive" else ())
+        deleted_skus = frozenset(unknown.skus)
+        deleted_locations = frozenset(unknown.locations)
+        discontinued_skus = frozenset(unknown.discontinued)
         for row in rows:
-            line, sku, name = row.line, row.sku, row.location
-            if sku in skus:
-                text = f"item {sku!r} no longer exists; create it again or delete the line"
-                self.tally.reject(line, UnknownItem.code, text)
-            elif name in locations:
-                text = f"location {name!r} no longer exists; create it again or delete the line"
-                self.tally.reject(line, UnknownLocation.code, text)
-            elif sku in retired:
-                self.tally.reject(line, *discontinued(sku))
+            if row.sku in deleted_skus:
+                text = Message(
+                    "item {sku!r} no longer exists; create it again or delete the line", sku=row.sku
+                )
+                self.tally.reject(row.line, UnknownItem.code, text)
+            elif row.location in deleted_locations:
+                text = Message(
+                    "location {location!r} no longer exists; create it again or delete the line",
+                    location=row.location,
+                )
+                self.tally.reject(row.line, UnknownLocation.code, text)
+            elif row.sku in discontinued_skus and self.kind.name == "receive":
+                # The remaining stock of such an item can still be sold and corrected.
+                self.tally.reject(row.line, *discontinued(row.sku))
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
         """Return the report, and write the rejected lines if requested. Raises StorageError."""
@@ -220,6 +293,7 @@ class Import(ABC):
             in_units = self._units.in_units is True
             write_rejected(Path(path), self._table, self.tally.problems(), in_units=in_units)
         new = self._created("sku", self._names.new)
+        # Titles and repeated headings never reach the tally, but the report accounts for them.
         titles = len(self._table.above) + len(self._table.repeated_headings)
         return ImportReport(
             self.import_id,
@@ -246,15 +320,22 @@ class Import(ABC):
         )
 
     def _created(self, field: str, new: Sequence[str]) -> list[str]:
-        """Return those of the new SKUs or locations that a valid row has in this field."""
-        rows = self._rows() if new and self._names.creates else ()
-        used = {getattr(row, field) for row in rows if not self.tally.is_excluded(row.line)}
+        """Return the new names that the import creates, because a valid row uses them.
+
+        `field` is "sku" or "location".
+        """
+        if not new or not self._names.creates:
+            return []
+        used = {getattr(row, field) for row in self._rows() if not self.tally.is_excluded(row.line)}
         return [name for name in new if name in used]
 
     def _notes(self) -> Iterator[str]:
+        """Yield the remarks for the report that each stage of the import has collected."""
         yield from self._table.notes
         if lines := self._table.repeated_headings:
-            yield f"ignored the lines that repeat the headings (see line {min(lines)})"
+            yield Message(
+                "ignored the lines that repeat the headings (see line {line})", line=min(lines)
+            )
         yield from self.first_pass.notes
         yield from self.details.notes.values()
         if self._units.note:
@@ -262,27 +343,39 @@ class Import(ABC):
         yield from self.tally.notes()
 
     def reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
-        short = {(each.sku, each.location): each for each in shortages}
-        end = max([row.line for row in rows]) if self._may_reorder else 0
+        """Reject the rows of a command that lack stock, with a hint if sorting may help."""
+        by_level = {(shortage.sku, shortage.location): shortage for shortage in shortages}
+        # The increases up to this line were already tried first, so sorting them cannot help.
+        reordered_to = max([row.line for row in rows]) if self._may_reorder else 0
         for row in rows:
-            if (each := short.get(key_of(row))) is not None:
-                message = (
-                    f"not enough stock of {each.sku!r} at {each.location!r}: {each.requested} "
-                    f"requested, {each.available} available"
+            shortage = by_level.get(key_of(row))
+            if shortage is None:
+                continue
+            message = Message(
+                "not enough stock of {sku!r} at {location!r}: {requested} requested, "
+                "{available} available",
+                sku=shortage.sku,
+                location=shortage.location,
+                requested=shortage.requested,
+                available=shortage.available,
+            )
+            increase_line = self._last_increases.get(key_of(row), 0)
+            if increase_line > max(reordered_to, row.line):
+                message = Message(
+                    "{shortage}. Line {line} adds stock, but is applied later. If no line has been "
+                    "applied, sort the file with the oldest movement first; otherwise import "
+                    "the rejected lines from a separate file",
+                    shortage=message,
+                    line=increase_line,
                 )
-                if (later := self._last_increases.get(key_of(row), 0)) > max(end, row.line):
-                    message += (
-                        f". Line {later} adds stock, but is applied later. If no line has been "
-                        "applied, sort the file with the oldest movement first; otherwise import "
-                        "the rejected lines from a separate file"
-                    )
-                self.tally.reject(row.line, InsufficientStock.code, message)
+            self.tally.reject(row.line, InsufficientStock.code, message)
 
     @cached_property
     def _last_increases(self) -> dict[Key, int]:
         """The last line that adds stock to each level, in a file of adjustments."""
-        rows = self._rows() if self.kind.name == "adjust" else ()
-        return {key_of(row): row.line for row in rows if row.quantity > 0}
+        if self.kind.name != "adjust":
+            return {}
+        return {key_of(row): row.line for row in self._rows() if row.quantity > 0}
 
 
 def in_parts(
@@ -290,11 +383,38 @@ def in_parts(
 ) -> Iterator[list[T]]:
     """Yield the values in groups of at most `limit` rows, or of one larger value."""
     part: list[T] = []
-    rows = 0
-    for each in values:
-        if (rows := rows + rows_of(each)) > limit and part:
+    part_rows = 0
+    for value in values:
+        rows = rows_of(value)
+        if part and part_rows + rows > limit:
             yield part
-            part, rows = [], rows_of(each)
-        part.append(each)
+            part = []
+            part_rows = 0
+        part.append(value)
+        part_rows += rows
     if part:
         yield part
+
+
+class PartReader(Generic[T]):
+    """Iterates over the values of `in_parts` without blocking the event loop.
+
+    Producing a part reads the spool, so it runs in a worker thread. This is not an asynchronous
+    generator, which would need closing whenever a loop over it ends early.
+    """
+
+    def __init__(self, backend: Backend, parts: Iterator[list[T]]) -> None:
+        self._backend = backend
+        self._parts = parts
+        self._ready: deque[T] = deque()
+
+    def __aiter__(self) -> PartReader[T]:
+        return self
+
+    async def __anext__(self) -> T:
+        if not self._ready:
+            part = await self._backend.run_blocking(partial(next, self._parts, None))
+            if part is None:
+                raise StopAsyncIteration
+            self._ready.extend(part)
+        return self._ready.popleft()

@@ -8,15 +8,19 @@ from itertools import groupby
 
 from msgspec.structs import replace
 
+from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking.import_history import ImportHistory, undo_reference, undone_key
+from distinv.files.booking.import_history import ImportHistory
+from distinv.files.booking.marks import undo_reference, undone_key
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.model import Question
+
+_LEFT_BOOKED = Message("that the undo has left booked")
 
 
 async def id_after_undos(backend: Backend, import_id: str, kind: str) -> tuple[str, list[str]]:
@@ -24,27 +28,36 @@ async def id_after_undos(backend: Backend, import_id: str, kind: str) -> tuple[s
 
     The keys of an undone import still exist, so its batches would be replayed and not applied.
     """
-    ids = [import_id]
-    while await _was_undone(backend, ids[-1], successor := f"{import_id}~{len(ids) + 1}", kind):
-        ids.append(successor)
-    return ids.pop(), ids
+    undone: list[str] = []
+    candidate = import_id
+    while True:
+        successor = f"{import_id}~{len(undone) + 2}"
+        if not await _was_undone(backend, candidate, successor, kind):
+            return candidate, undone
+        undone.append(candidate)
+        candidate = successor
 
 
 async def _was_undone(backend: Backend, import_id: str, successor: str, kind: str) -> bool:
-    if kind == "items":
+    """Return whether an import was undone. `successor` is the id that would follow the undo."""
+    if kind == "items":  # Such an undo moves no stock, so it has only a key and no ledger entry.
         return await was_used(backend, undone_key(import_id))
     page = await backend.query(query_builders.ledger(reference=undo_reference(import_id), limit=1))
-    if page or not page.archived_to:
-        return bool(page)
+    if page:
+        return True
+    if not page.archived_to:
+        return False
     # The undo may have been archived while the import that followed it can still be rerun.
     return await has_begun(backend, successor)
 
 
 async def has_begun(backend: Backend, import_id: str) -> bool:
+    """Return whether a run has sent batch 1, or the no-op 0 that replaces a skipped batch 1."""
     return await was_used(backend, f"{import_id}:0") or await was_used(backend, f"{import_id}:1")
 
 
 async def was_used(backend: Backend, key: str) -> bool:
+    """Return whether a command with this idempotency key has been applied, at least in part."""
     try:
         return await backend.resolve(key, None) is not None
     except OutcomeUnknown:
@@ -57,27 +70,38 @@ async def still_booked(
 ) -> dict[Key, int]:
     """Return the changes by the undone imports that the next import must not repeat.
 
-    Raises AnswerNeeded if there are any, unless the user has said how to treat them.
+    Raises AnswerNeeded if there are any, unless `after_undo` says how to treat them.
     """
+    if after_undo == "all":  # The user wants the whole file booked again.
+        return {}
     left: Counter[Key] = Counter()
-    for history in map(ImportHistory, () if after_undo == "all" else undone):
+    for import_id in undone:
+        history = ImportHistory(import_id)
         await history.catch_up(backend)
-        left.subtract(history.run.owed())
-    changes = {key: change for key, change in left.items() if change}
+        left.subtract(history.run.owed())  # The undo owes the opposite of what is still booked.
+    changes = {level: change for level, change in left.items() if change}
     if changes and after_undo is None:
-        sku, location = min(changes)
-        text = (
-            "this file was imported before, and the undo did not take back all of it: "
-            f"{changes[sku, location]:+} of {sku!r} at {location!r} is still booked"
-        )
-        if len(changes) > 1:
-            text += f" ({len(changes)} levels in all)"
-        answers = (
-            answer("book only what is not booked any more", after_undo="rest"),
-            answer("book the whole file again", after_undo="all"),
-        )
-        raise asking(Question("after_undo", "", text, answers))
+        raise asking(_after_undo_question(changes))
     return changes
+
+
+def _after_undo_question(changes: Mapping[Key, int]) -> Question:
+    """Ask whether to repeat the changes that an undo has left booked, and show one of them."""
+    sku, location = min(changes)
+    text = Message(
+        "this file was imported before, and the undo did not take back all of it: "
+        "{change:+} of {sku!r} at {location!r} is still booked",
+        change=changes[sku, location],
+        sku=sku,
+        location=location,
+    )
+    if len(changes) > 1:
+        text = Message("{example} ({count} levels in all)", example=text, count=len(changes))
+    answers = (
+        answer(Message("book only what is not booked any more"), after_undo="rest"),
+        answer(Message("book the whole file again"), after_undo="all"),
+    )
+    return Question("after_undo", "", text, answers)
 
 
 def without_booked(
@@ -85,15 +109,18 @@ def without_booked(
 ) -> Iterator[ImportRow]:
     """Subtract the booked changes from the rows, and ignore the lines that have nothing left."""
     left = Counter(booked)
-    for line, group in groupby(rows, lambda row: row.line):
+    for line, line_rows in groupby(rows, lambda row: row.line):
         kept = []
-        for row in group:
-            if (change := left[key_of(row)]) * row.quantity > 0:
-                share = min(change, row.quantity, key=abs)
-                left[key_of(row)] -= share
-                if not (row := replace(row, quantity=row.quantity - share)).quantity:
-                    continue
-            kept.append(row)
+        for row in line_rows:
+            level = key_of(row)
+            has_same_sign = left[level] * row.quantity > 0
+            if not has_same_sign:
+                kept.append(row)
+                continue
+            share = min(left[level], row.quantity, key=abs)
+            left[level] -= share
+            if share != row.quantity:
+                kept.append(replace(row, quantity=row.quantity - share))
         if not kept:
-            tally.ignore(line, "that the undo has left booked")
+            tally.ignore(line, _LEFT_BOOKED)
         yield from kept

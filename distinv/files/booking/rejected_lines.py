@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from distinv._util.messages import Message
 from distinv.errors import StorageError
 from distinv.files.export.writing import as_text, replacing, write_rows
 from distinv.files.reading.cell_formats import clean, is_blank
@@ -23,46 +24,76 @@ def write_rejected(
     item's unit, such as kg. Raises StorageError if writing fails.
     """
     headings = [as_text(heading) for heading in table.headings]
-    headings += ["location"] if table.location and not table.columns.is_placed else []
+    if _needs_location_column(table):
+        headings.append("location")
     rows = _rows(table, rejected, in_units=in_units)
     try:
         with replacing(path) as part:
             write_rows(part, "csv", [*headings, "problem"], rows, bom=True)
     except OSError as error:
-        raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
+        text = Message("cannot write {path!r}: {cause}", path=str(path), cause=error.strerror)
+        raise StorageError(text) from None
+
+
+def _needs_location_column(table: Table) -> bool:
+    """Return whether the location comes from outside the columns, so that a copy would lose it."""
+    return bool(table.location) and not table.columns.is_placed
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
-    """Yield the rejected rows in a form that can be imported without the rest of the file.
-
-    An inherited order reference and the sheet's location are filled in. With `in_units`, `25` is
-    written as `25.0`, so that it is still read in the item's unit.
-    """
-    (reference, *_) = table.columns.cells.get("reference", (None,))
-    (location, *_) = table.columns.cells.get("location", (None,))
-    (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
-    order = ""
+    """Yield the rejected rows in a form that can be imported without the rest of the file."""
+    reference_column = _column_of(table, "reference")
+    previous_reference = ""
     for row in table.cell_rows():
-        cells = [*row.cells, *[""] * (len(table.headings) - len(row.cells))]
-        if reference is not None and table.kind == "orders":
-            cells[reference] = cells[reference] or order
-            order = str(cells[reference])[:INHERITED_CHARS]
+        padding = [""] * (len(table.headings) - len(row.cells))
+        cells = [*row.cells, *padding]
+        if reference_column is not None and table.kind == "orders":
+            # A line without a reference belongs to the order above, which may not be written.
+            cells[reference_column] = cells[reference_column] or previous_reference
+            previous_reference = str(cells[reference_column])[:INHERITED_CHARS]
         if row.line not in rejected:
             continue
-        if in_units and amount is not None and str(cells[amount]).strip().isdigit():
-            cells[amount] = f"{cells[amount]}.0"
-        if table.location and not table.columns.is_placed:
-            cells.insert(len(table.headings), table.location)
-        elif table.location and location is not None and is_blank(cells[location]):
-            cells[location] = table.location
+        if in_units:
+            _add_decimal_point(cells, table)
+        _fill_in_location(cells, table)
         problem = rejected[row.line]
+        if problem[:1] in "=+-@":  # A spreadsheet would take the message for a formula.
+            problem = as_text(problem)
         shown = [_as_cell(cell, is_literal=table.is_literal) for cell in cells]
-        yield [*shown, as_text(problem) if problem[:1] in "=+-@" else problem]
+        yield [*shown, problem]
+
+
+def _column_of(table: Table, role: str) -> int | None:
+    """Return the index of the first column with this role, if there is one."""
+    columns = table.columns.cells.get(role)
+    return columns[0] if columns else None
+
+
+def _add_decimal_point(cells: list[Any], table: Table) -> None:
+    """Write a quantity of `25` as `25.0`, so that it is still read in the item's unit."""
+    column = _column_of(table, table.wanted.amount)
+    if column is not None and str(cells[column]).strip().isdigit():
+        cells[column] = f"{cells[column]}.0"
+
+
+def _fill_in_location(cells: list[Any], table: Table) -> None:
+    """Write the location of the whole sheet into a row that names none."""
+    column = _column_of(table, "location")
+    if _needs_location_column(table):
+        cells.insert(len(table.headings), table.location)
+    elif table.location and column is not None and is_blank(cells[column]):
+        cells[column] = table.location
 
 
 def _as_cell(cell: Any, *, is_literal: bool) -> Any:
+    """Return a value in a form that survives editing the CSV file in a spreadsheet.
+
+    `is_literal` means that the source's text has no padding or escapes to remove first.
+    """
     if isinstance(cell, dict | list):
         return json.dumps(cell)
     if isinstance(cell, int) and abs(cell) >= 10**9:
-        return as_text(str(cell))
-    return as_text(cell if is_literal else clean(cell)) if isinstance(cell, str) else cell
+        return as_text(str(cell))  # A barcode must not turn into scientific notation.
+    if isinstance(cell, str):
+        return as_text(cell if is_literal else clean(cell))
+    return cell

@@ -6,14 +6,20 @@ from array import array
 from collections import Counter
 from collections.abc import Collection, Iterator
 
+from distinv._util.messages import Message, text_of
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import explain
 from distinv.model import LineError, Question
 
 ERRORS_KEPT = 1_000
+"""Maximum number of errors in a report, so that a large, wrong file cannot exhaust the memory."""
+WITH_A_TOTAL = Message("with a total")
+"""The reason for ignoring a line that adds up other lines."""
 
 
 class Tally:
+    """The outcome of each line, for the report. Applied lines are only counted, to save memory."""
+
     def __init__(self, *, keeps_problems: bool) -> None:
         self.keeps_problems = keeps_problems
         """Whether all error messages are kept, and not only those that the report shows."""
@@ -29,25 +35,36 @@ class Tally:
         """The first question of each kind and subject."""
         self.applied = 0
         self.replayed = 0
+        """Number of lines that an earlier run has applied."""
         self.seq = 0
+        """Seq of the import's latest command."""
         self._errors: list[LineError] = []
 
     def reject(self, line: int, code: str, cause: str | Question) -> None:
         """Reject a line, unless it is already rejected. A question is recorded in either case."""
-        text, question = (cause, None) if isinstance(cause, str) else (cause.text, cause)
-        if question is not None and len(self.questions) < ERRORS_KEPT:
-            self.questions.setdefault((question.kind, question.subject), question)
-        if line not in self.rejected:
-            self.ignored.pop(line, None)
-            self.rejected[line] = text if self.keeps_problems else ""
-            if len(self._errors) < ERRORS_KEPT:
-                message = text if question is None else explain([question])
-                self._errors.append(LineError(line, code, message, question))
+        question = None
+        if isinstance(cause, str):
+            text = cause
+        else:
+            question = cause
+            text = question.text
+            if len(self.questions) < ERRORS_KEPT:
+                self.questions.setdefault((question.kind, question.subject), question)
+        if line in self.rejected:
+            return
+        self.ignored.pop(line, None)
+        self.rejected[line] = text if self.keeps_problems else ""
+        if len(self._errors) < ERRORS_KEPT:
+            message = text if question is None else explain([question])
+            self._errors.append(LineError(line, code, message, question))
 
     def reject_for(self, line: int, error: DistinvError) -> None:
         """Reject a line because of an error, and record the error's questions."""
-        for cause in error.questions if isinstance(error, AnswerNeeded) else [str(error)]:
-            self.reject(line, error.code, cause)
+        if isinstance(error, AnswerNeeded):
+            for question in error.questions:
+                self.reject(line, error.code, question)
+        else:
+            self.reject(line, error.code, text_of(error))
 
     def merge(self, first: int, line: int) -> None:
         """Record that `line` is part of the row of line `first`, and shares its outcome."""
@@ -56,19 +73,41 @@ class Tally:
             lines.append(line)
 
     def reject_incomplete(self, *, are_sums: bool) -> None:
-        """Reject each sum of which a line is rejected. Any other merged row only loses the line."""
-        for first, lines in list(self.merged.items()) if self.rejected else ():
-            if not are_sums:
-                self.merged[first] = array("q", [at for at in lines if at not in self.rejected])
-            elif wrong := next((line for line in lines if line in self.rejected), 0):
-                text = f"this line is merged with line {wrong}, which has an error; correct that"
-                for line in (first, *self.merged.pop(first)):
-                    self.reject(line, InvalidRequest.code, text)
+        """Settle the merged rows of which a further line is rejected.
+
+        A sum would be too low without that line, so all its lines are rejected. Any other merged
+        row only loses the line.
+        """
+        if not self.rejected:
+            return
+        for first, further in list(self.merged.items()):
+            wrong = [line for line in further if line in self.rejected]
+            if not wrong:
+                continue
+            if are_sums:
+                self._reject_sum(first, wrong[0])
+            else:
+                valid = [line for line in further if line not in self.rejected]
+                self.merged[first] = array("q", valid)
+
+    def _reject_sum(self, first: int, wrong_line: int) -> None:
+        """Dissolve the merged row of line `first`, and point each of its lines to the wrong one."""
+        text = Message(
+            "this line is merged with line {line}, which has an error; correct that",
+            line=wrong_line,
+        )
+        further = self.merged.pop(first)
+        for line in (first, *further):
+            self.reject(line, InvalidRequest.code, text)
 
     def problems(self) -> dict[int, str]:
         """Return the error message of every rejected line, including merged lines."""
-        rejected = self.rejected.items()
-        return {at: text for line, text in rejected for at in (line, *self.merged.get(line, ()))}
+        problems = {}
+        for line, text in self.rejected.items():
+            problems[line] = text
+            for further_line in self.merged.get(line, ()):
+                problems[further_line] = text
+        return problems
 
     def ignore(self, line: int, reason: str) -> None:
         """Ignore a line. `reason` is a phrase for the report, such as "without a quantity"."""
@@ -83,12 +122,17 @@ class Tally:
             self.applied += self.count(lines)
 
     def is_excluded(self, line: int) -> bool:
+        """Return whether a line must not be booked."""
         return line in self.rejected or line in self.ignored
 
     def count(self, lines: Collection[int]) -> int:
         """Return the number of file lines that these rows represent, including merged lines."""
-        further = [self.merged[at] for at in lines if at in self.merged] if self.merged else ()
-        return len({*lines}.union(*further) if further else lines)
+        if not self.merged:
+            return len(lines)
+        further = [self.merged[line] for line in lines if line in self.merged]
+        if not further:
+            return len(lines)
+        return len(set(lines).union(*further))  # A line can be merged into several rows.
 
     @property
     def settled(self) -> int:
@@ -103,5 +147,15 @@ class Tally:
     def notes(self) -> Iterator[str]:
         """Yield one note for each reason why lines were ignored."""
         for reason, count in Counter(self.ignored.values()).items():
-            first = next(line for line, each in self.ignored.items() if each == reason)
-            yield f"ignored {count} {'line' if count == 1 else 'lines'} {reason} (see line {first})"
+            first = next(line for line in self.ignored if self.ignored[line] == reason)
+            if count == 1:
+                yield Message(
+                    "ignored 1 line {reason} (see line {line})", reason=reason, line=first
+                )
+            else:
+                yield Message(
+                    "ignored {count} lines {reason} (see line {line})",
+                    count=count,
+                    reason=reason,
+                    line=first,
+                )

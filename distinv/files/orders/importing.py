@@ -20,8 +20,8 @@ from distinv.errors import (
     PermissionDenied,
     TooManyLines,
 )
-from distinv.files.booking.import_history import note_of_import
 from distinv.files.booking.importing import BATCH_BYTES, Import
+from distinv.files.booking.marks import note_of_import
 from distinv.files.checking.names import Problem
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.orders.balance import by_sku

@@ -19,12 +19,12 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.files.booking.import_history import (
+from distinv.files.booking.import_history import with_restoring
+from distinv.files.booking.marks import (
     ORDER_KEY,
     import_in_note,
     import_of,
     undo_reference,
-    with_restoring,
 )
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance, Movement, Part, after_undo

@@ -1,0 +1,168 @@
+"""The changes that one import has made, and what has become of them since.
+
+`import_history` collects these facts, and an undo plans its commands from them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+from attrs import Factory, define
+
+from distinv._util.messages import Message
+from distinv.files.checking.preview import Key
+from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
+
+_RESETS_MAX = 16
+"""Number of resets to remember per level. Older ones count as never withdrawn."""
+
+
+@define
+class Movement:
+    """A command that an undo must reverse.
+
+    This is a batch of the import, or a command that restored a batch by reversing its reversal.
+    """
+
+    seq: int
+    booked_seq: int
+    """A count or `set_on_hand` after this seq has replaced what the command moved."""
+    moved: Counter[Key] = Factory(Counter)
+    """The net change of each level."""
+    done: dict[Key, int] = Factory(dict)
+    """Number of units of each level that have been reversed."""
+    booked: Counter[Key] = Factory(Counter)
+    """Like `moved`, but including what a count had absorbed. A count without a variance has 1."""
+    times_us: dict[Key, int] = Factory(dict)
+    """The time at which the last change of each level happened."""
+
+    def left(self, level: Key) -> int:
+        """Return the number of booked units that can still be reversed."""
+        return max(0, abs(self.booked[level]) - self.done.get(level, 0))
+
+    def owed(self) -> dict[Key, int]:
+        """Return the changes that would complete the reversal, leaving out zeros."""
+        changes = {}
+        for level, moved in self.moved.items():
+            left = abs(moved) - self.done.get(level, 0)
+            if left > 0:
+                changes[level] = -left if moved > 0 else left
+        return changes
+
+    @property
+    def is_batch(self) -> bool:
+        """Whether the import sent this command. If not, the command restored a batch."""
+        return self.seq == self.booked_seq
+
+
+class Reset(NamedTuple):
+    """A command that set a level, or applied a count to it."""
+
+    seq: int
+    read_seq: int
+    """Seq of the command that entered the quantity. For a stocktake, that is an earlier one."""
+    is_count: bool
+    """Whether the servers keep it as the level's last count, which only a reversal withdraws."""
+    time_us: int | None = None
+    """The time of a physical count, which does not replace what happened later."""
+    import_id: str | None = None
+    stocktake: int | None = None
+
+    @property
+    def name(self) -> Message:
+        """The name under which a user can look the reset up."""
+        if self.stocktake is not None:
+            return Message("stocktake {number}", number=self.stocktake)
+        if self.import_id is not None:
+            return Message("import {import_id}", import_id=self.import_id)
+        return Message("seq {seq}", seq=self.read_seq)
+
+
+class ItemChange(NamedTuple):
+    before: ItemRow | None
+    """None if the item is new, or if its earlier state has been archived."""
+    after: ItemRow
+
+
+class PointChange(NamedTuple):
+    """The change of a reorder point. A removed one is -1."""
+
+    before: int | None
+    """None if the history has no earlier reorder point."""
+    after: int
+
+
+class Run:
+    """One application of an import, including any reruns that resumed it."""
+
+    def __init__(self) -> None:
+        self.batches: set[str] = set()
+        """The numbers of the batches that have been found."""
+        self.time_us = 0
+        """Time of the last batch."""
+        self.is_certain = False
+        """Whether this is an import, and not just commands with similar keys."""
+        self.stocktake: int | None = None
+        """The stocktake in which the import recorded counts."""
+        self.movements: dict[int, Movement] = {}
+        """The movements by seq."""
+        self.reversals: set[int] = set()
+        """Seqs of the commands that have reversed a movement, including those of the undo."""
+        self.exchanges: set[int] = set()
+        """Seqs of the reversals that also shipped goods."""
+        self.resets: dict[Key, list[Reset]] = {}
+        """The later resets of each level that the import named, except for reversed ones."""
+        self.recorded: dict[int, dict[str, CountLineRow]] = {}
+        """Each line that was recorded for such a level, by open stocktake and SKU."""
+        self.undone_imports: set[str] = set()
+        """Ids of the other imports that have been undone."""
+        self.discarded_stocktakes: set[int] = set()
+        self.units: dict[str, tuple[str, int] | None] = {}
+        """Unit and scale of each moved item at the time, or None if the history lacks them."""
+        self.other_units: set[str] = set()
+        """The moved items that have, or may have, had another unit or scale since."""
+        self.items: dict[str, ItemChange] = {}
+        self.points: dict[str, PointChange] = {}
+        self.is_undone = False
+        """Whether an undo has begun."""
+        self.taken_back: Counter[Key] = Counter()
+        """Net change of each level by the undo's commands."""
+        self.reverted: set[str] = set()
+        """SKUs of the items that the undo has changed back."""
+
+    def owed(self) -> Counter[Key]:
+        """Return the changes that would complete the undo."""
+        changes: Counter[Key] = Counter()
+        for movement in self.movements.values():
+            changes.update(movement.owed())
+        return changes
+
+    def add_reset(self, level: Key, reset: Reset) -> None:
+        """Remember a reset if the import named its level, using bounded memory."""
+        resets = self.resets.get(level)
+        if resets is None:
+            return
+        resets.append(reset)
+        if len(resets) > _RESETS_MAX:
+            del resets[0]
+            # The next reset stands in for the forgotten one, so no reversal or undo may match it.
+            resets[0] = resets[0]._replace(seq=0, is_count=True)
+
+    def reset_of(self, movement: Movement, level: Key) -> Reset | None:
+        """Return the last reset that has replaced a level's quantity, and with it the movement.
+
+        Reversing such a movement would correct the mistake a second time.
+        """
+        for reset in reversed(self.resets[level]):
+            if reset.read_seq <= movement.booked_seq:
+                continue
+            if reset.time_us is not None and reset.time_us < movement.times_us.get(level, 0):
+                continue  # The shelf was counted before the goods moved.
+            is_withdrawn = (
+                reset.import_id in self.undone_imports
+                or reset.stocktake in self.discarded_stocktakes
+            )
+            if reset.is_count or not is_withdrawn:
+                return reset
+        return None

@@ -1,0 +1,208 @@
+"""Plan the reversals that undo an import's changes of stock, as far as the stock allows.
+
+The undo asks for a plan, sends it, reads the history, and asks again until the plan is empty.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import islice
+
+from distinv._util.messages import Message, text_of
+from distinv.api import query_builders
+from distinv.api.backend import Backend
+from distinv.errors import InsufficientStock, Rejected
+from distinv.files.booking.batches import BATCH_ROWS
+from distinv.files.booking.import_run import Movement, Run
+from distinv.files.checking.preview import Key
+from distinv.inventory.protocol.commands import LineRow, Metadata, Operation, ReverseLines
+from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.inventory.protocol.rejections import Reason, reason_of
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import MAIN, Remainder
+
+
+class LevelUndo:
+    """Plans reversals, learns from their rejections, and explains what stays booked."""
+
+    def __init__(self, backend: Backend, run: Run, about: Metadata, *, dry_run: bool) -> None:
+        self._backend = backend
+        self._run = run
+        self._about = about
+        self._dry_run = dry_run
+        self.caution = 1
+        """A plan takes at most the available units divided by this number."""
+        self.planned: Counter[Key] = Counter()
+        """In a dry run, the changes that would have been made so far."""
+        self._lines_max = LIMITS.lines_per_command
+        self._blocked: dict[Key, str] = {}
+        """The error for each level that the inventory would not reverse."""
+        self._obstacles: dict[Key, str | int] = {}
+        """Why a level could not be undone in full: a reason, or the number of reserved units."""
+
+    async def plan(self, group: Sequence[Movement], sign: int) -> Sequence[Operation]:
+        """Plan the increases (`sign` is 1) or the decreases (-1) that reverse a group.
+
+        The sign 0 stands for the lines that changed nothing, but would if a count were reversed.
+        """
+        owed = [_owed_with_sign(movement, sign) for movement in group]
+        keys = dict.fromkeys(key for changes in owed for key in changes if key not in self._blocked)
+        levels = await self._reversible_levels(keys)
+        room = {key: self._room(level, sign) for key, level in levels.items()}
+        operations = []
+        lines_left = self._lines_max
+        for movement, changes in zip(group, owed, strict=True):
+            feasible = self._feasible(movement, changes, levels, room)
+            if self._dry_run:
+                self.planned.update(feasible)
+            if feasible and lines_left:
+                lines = tuple(islice(self._lines(movement, feasible), lines_left))
+                operations.append(ReverseLines(movement.seq, lines, about=self._about))
+                lines_left -= len(lines) or 1
+        return operations
+
+    def _feasible(
+        self,
+        movement: Movement,
+        owed: Mapping[Key, int],
+        levels: Mapping[Key, LevelRow],
+        room: dict[Key, int],
+    ) -> dict[Key, int]:
+        """Return the part of the owed changes that can be made, and deduct it from `room`.
+
+        The obstacles to the rest are recorded for the report.
+        """
+        feasible = {}
+        for key, change in owed.items():
+            if key not in levels:
+                continue
+            if not change:
+                feasible[key] = 0
+                continue
+            if reset := self._run.reset_of(movement, key):
+                self._obstacles[key] = Message(
+                    "the quantity has been replaced by {reset}", reset=reset.name
+                )
+                continue
+            quantity = min(abs(change), room[key])
+            if quantity < abs(change):
+                if change > 0:
+                    self._obstacles[key] = Message("the level would overflow")
+                else:
+                    self._obstacles[key] = levels[key].reserved + levels[key].committed
+            if quantity:
+                feasible[key] = quantity if change > 0 else -quantity
+                room[key] -= quantity
+        return feasible
+
+    def _lines(self, movement: Movement, changes: Mapping[Key, int]) -> Iterator[LineRow]:
+        """Yield the lines of a reversal with these changes. No lines mean "all that is left"."""
+        owed = movement.owed()
+        is_narrowed = self._blocked or self._lines_max < LIMITS.lines_per_command
+        if movement.is_batch and changes == owed and not is_narrowed:
+            return
+        for key, change in changes.items():
+            sku, location = key
+            quantity = abs(change)
+            if change == owed.get(key, 0):
+                # A complete reversal also covers the units that a count had absorbed.
+                quantity = movement.left(key)
+            # The change by a `set` import can exceed the limit of one line.
+            for left in range(quantity, 0, -LIMITS.quantity_max):
+                yield LineRow(sku, min(left, LIMITS.quantity_max), location)
+
+    def _room(self, level: LevelRow, sign: int) -> int:
+        """Return the number of units by which the next command may raise or lower a level."""
+        on_hand = level.on_hand + self.planned[level.sku, level.location]
+        if sign > 0:
+            return LIMITS.level_max - on_hand
+        available = on_hand - level.reserved - level.committed
+        return (available + self.caution - 1) // self.caution  # Rounding up takes the last unit.
+
+    async def _reversible_levels(self, keys: Collection[Key]) -> dict[Key, LevelRow]:
+        """Read the levels that can be undone, and record the obstacles of the others."""
+        if not keys:
+            return {}
+        skus = list(dict.fromkeys(sku for sku, _ in keys))
+        locations = list(dict.fromkeys(location for _, location in keys))
+        unknown = await self._backend.query(query_builders.unknown(skus, locations))
+        usable = []
+        for key in keys:
+            sku, location = key
+            if sku in unknown.skus:
+                self._obstacles[key] = Message("the item has been deleted")
+            elif location in unknown.locations:
+                self._obstacles[key] = Message("the location has been deleted")
+            elif sku not in self._run.other_units:
+                usable.append(key)
+            elif self._run.units[sku]:
+                self._obstacles[key] = Message("the item's unit has changed")
+            else:  # The unit at the time of the import has been archived.
+                self._obstacles[key] = Message("the item's unit may have changed")
+        if not usable:
+            return {}
+        levels = await self._backend.query(query_builders.level_rows(usable))
+        return {(level.sku, level.location): level for level in levels}
+
+    def take_less(self, error: InsufficientStock) -> None:
+        """Halve the share of the available units that the next plan takes.
+
+        Asking for every unit again could keep failing until the tills had sold them all.
+        """
+        self.caution *= 2
+        if self.caution > LIMITS.level_max:
+            # Even one unit fails, because withdrawing a count can take more than the count added.
+            for shortage in error.shortages:
+                self._blocked[shortage.sku, shortage.location] = text_of(error)
+            self.caution = 1
+
+    def narrow(self, reversal: ReverseLines, error: Rejected) -> bool:
+        """Plan less after an error about a level's history. Return False for any other error."""
+        reason, values = reason_of(error)
+        if reason in (Reason.HISTORY_MISSING, Reason.HISTORY_UNCERTAIN):
+            sku, location = values[:2]
+            self._blocked[str(sku), str(location)] = text_of(error)
+            return True
+        if reason != Reason.HISTORY_TOO_LONG:
+            return False
+        # The servers limit the history that one command reads, so fewer lines may succeed.
+        if self._lines_max > 1:
+            self._lines_max = min(self._lines_max, BATCH_ROWS) // 2
+        else:
+            for line in reversal.lines:
+                self._blocked[line.sku, line.location or MAIN] = text_of(error)
+        return True
+
+    def remainders(self) -> list[Remainder]:
+        """Return the changes that the undo could not make, each with its reason."""
+        owed = self._run.owed()
+        owed.subtract(self.planned)
+        reasons = {}
+        for key, obstacle in self._obstacles.items():
+            if not owed[key]:
+                continue  # A later plan got past the obstacle.
+            if isinstance(obstacle, str):
+                reasons[key] = obstacle
+            else:
+                reasons[key] = _shortage_reason(missing=-owed[key], reserved=obstacle)
+        reasons.update(self._blocked)
+        return [Remainder(*key, owed[key], reason) for key, reason in reasons.items()]
+
+
+def _owed_with_sign(movement: Movement, sign: int) -> dict[Key, int]:
+    """Return the changes with one sign that are owed, and that a reversal can make."""
+    if sign:
+        owed = {key: change for key, change in movement.owed().items() if change * sign > 0}
+    else:
+        owed = {key: 0 for key, moved in movement.moved.items() if not moved}
+    return {key: change for key, change in owed.items() if movement.left(key)}
+
+
+def _shortage_reason(*, missing: int, reserved: int) -> Message:
+    """Explain where the imported units are that the undo could not take back."""
+    if reserved >= missing:
+        return Message("reserved")
+    if reserved:
+        return Message("sold or moved since; {reserved} reserved", reserved=reserved)
+    return Message("sold or moved since")
