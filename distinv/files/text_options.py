@@ -15,11 +15,14 @@ def as_text(options: Mapping[str, Any]) -> Iterator[tuple[str, str | bool]]:
     """Yield the names and values that stand for these keyword arguments of `import_file`."""
     for name, value in options.items():
         if isinstance(value, Mapping):
-            yield from ((_PAIRS[name], f"{key}={each}") for key, each in value.items())
+            for key, meaning in value.items():
+                yield _PAIRS[name], f"{key}={meaning}"
         elif isinstance(value, list | tuple):
             yield name, ",".join(value)
+        elif isinstance(value, bool):
+            yield name, value  # Each interface has its own spelling of a flag.
         elif value is not None:
-            yield name, value if isinstance(value, bool) else str(value)
+            yield name, str(value)
 
 
 def column_mapping(entries: Iterable[str]) -> dict[str, str]:
@@ -38,11 +41,15 @@ def column_list(text: str) -> list[str]:
 
 
 def _mapping(entries: Iterable[str], expected: str) -> dict[str, str]:
-    found = {}
+    """Parse `KEY=VALUE` entries. `expected` describes their form in the error message."""
+    mapping = {}
     for entry in entries:
-        # A heading may contain an equals sign, and so may the name of a location.
-        at = entry.rfind("=on_hand@" if "=on_hand@" in entry else "=")
-        if at < 0:
+        # A heading may contain an equals sign, so the last one counts. The exception is a role
+        # with a location, whose name may contain one too.
+        marker = "=on_hand@" if "=on_hand@" in entry else "="
+        equals_sign = entry.rfind(marker)
+        if equals_sign < 0:
             raise InvalidRequest(f"{entry!r:.80} is not {expected}")
-        found[entry[:at]] = entry[at + 1 :].strip()
-    return found
+        key = entry[:equals_sign]
+        mapping[key] = entry[equals_sign + 1 :].strip()
+    return mapping

@@ -74,30 +74,33 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
                     "`map=HEADING=COLUMN`, once for each heading."
                 )
             found["columns"] = column_list(self.columns)
-        return found | {"layout": None if self.layout is None else _layout_of(self.layout)}
+        if self.layout is not None:
+            found["layout"] = _layout_of(self.layout)
+        return found
 
 
 def _layout_of(text: str) -> Layout:
+    """Parse JSON or TOML. A path is never accepted, because it would expose the server's files."""
     try:
-        is_json = text.lstrip().startswith("{")
-        return Layout.from_dict(msgspec.json.decode(text)) if is_json else Layout.from_toml(text)
+        if text.lstrip().startswith("{"):
+            return Layout.from_dict(msgspec.json.decode(text))
+        return Layout.from_toml(text)
     except (InvalidRequest, msgspec.DecodeError, RecursionError) as error:
         raise InvalidRequest(f"`layout` must be the text of a layout: {error}") from None
 
 
 def as_query(options: Mapping[str, Any]) -> str:
     """Spell keyword arguments of `import_file` as a query string, or as a path if `kind` is one."""
-    query = "&".join(
-        [
-            f"{name}={str(value).lower() if isinstance(value, bool) else _encoded(value)}"
-            for name, value in as_text(options)
-            if name != "kind"
-        ]
-    )
-    return f"/imports/{options['kind']}?{query}".removesuffix("?") if "kind" in options else query
+    parameters = [f"{name}={_encoded(value)}" for name, value in as_text(options) if name != "kind"]
+    query = "&".join(parameters)
+    if "kind" in options:
+        return f"/imports/{options['kind']}?{query}".removesuffix("?")
+    return query
 
 
-def _encoded(value: str) -> str:
+def _encoded(value: str | bool) -> str:
+    if isinstance(value, bool):
+        return str(value).lower()
     return quote(value, safe="=,@", errors="replace")
 
 
@@ -125,7 +128,7 @@ async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportR
                 path, kind=kind, import_id=call.idempotency_key, **arguments
             )
     except AnswerNeeded as error:
-        raise asking(*[respelled(each, as_query) for each in error.questions]) from None
+        raise asking(*[respelled(question, as_query) for question in error.questions]) from None
     return respelled_report(report, as_query)
 
 

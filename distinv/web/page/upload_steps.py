@@ -29,7 +29,10 @@ LAYOUTS_MAX = 200
 
 async def preview(visit: Visit, upload: UploadedFile) -> None:
     """Find out what booking the file would do. Raises DistinvError or OSError."""
-    upload.report, upload.rejected, upload.questions, upload.problem = None, None, (), ""
+    upload.report = None
+    upload.rejected = None
+    upload.questions = ()
+    upload.problem = ""
     kind = upload.options["kind"]
     # Lists overwrite, so a new upload of the same file is meant to take effect again. Orders are
     # recognized by their references, and with a shared id, Undo would reach an earlier upload too.
@@ -42,7 +45,8 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
         upload.problem = str(error).replace(f"{upload.review.folder}/", "")
     else:
         upload.was_booked_before = kind in ("receive", "adjust") and await _has_begun(visit, report)
-        upload.report, upload.questions = report, report.questions
+        upload.report = report
+        upload.questions = report.questions
 
 
 async def _has_begun(visit: Visit, report: ImportReport) -> bool:
@@ -61,9 +65,11 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     """
     upload.is_resumed = upload.state == "begun"
     if as_new and not upload.is_resumed:
-        upload.import_id, upload.was_booked_before = upload.id, False
+        upload.import_id = upload.id
+        upload.was_booked_before = False
     backend = backend_of(visit.client)
     if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
+        # An earlier upload of this file has the same id, and Undo must not reach its commands.
         upload.booked_after = (await backend.query(query_builders.history(None, 1))).end[0]
     upload.state = "begun"
     try:
@@ -75,7 +81,10 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
         upload.state = "preview"
         await preview(visit, upload)
         return
-    upload.state, upload.report, upload.content, upload.questions = "booked", report, None, ()
+    upload.state = "booked"
+    upload.report = report
+    upload.content = None
+    upload.questions = ()
     if upload.answered or not upload.review.is_built_in:
         await anyio.to_thread.run_sync(_save_layout, upload, report)
     await visit.catch_up(report.seq)
@@ -102,7 +111,8 @@ async def undo(visit: Visit, upload: UploadedFile) -> None:
             after=upload.booked_after,
         )
         await visit.catch_up(upload.undo.seq)
-    upload.state, upload.rejected = "undone", None
+    upload.state = "undone"
+    upload.rejected = None
 
 
 async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> ImportReport:
@@ -113,7 +123,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
         rest = path.with_name("rejected.csv")
         await anyio.to_thread.run_sync(_copy, upload.content, path)
         if upload.review.layout is None:
-            locations = [each.name for each in await visit.client.list_locations()]
+            locations = [location.name for location in await visit.client.list_locations()]
             await anyio.to_thread.run_sync(upload.review.open, path, locations)
         report = await visit.client.import_file(
             path,
@@ -143,10 +153,13 @@ def _keep(path: Path, separator: str) -> StoredFile:
     with path.open("rb") as file:
         is_quoted = False
         for line in file:
+            # The parts alternate between quoted text, which keeps its commas, and the rest.
             parts = line.split(b'"')
-            outside = slice(is_quoted, None, 2)
-            parts[outside] = [part.replace(b",", separator.encode()) for part in parts[outside]]
-            is_quoted ^= len(parts) % 2 == 0
+            first_unquoted = 1 if is_quoted else 0
+            for index in range(first_unquoted, len(parts), 2):
+                parts[index] = parts[index].replace(b",", separator.encode())
+            if line.count(b'"') % 2:  # A cell with a line break begins or ends here.
+                is_quoted = not is_quoted
             stored.file.write(b'"'.join(parts))
     stored.finish()
     return stored

@@ -34,7 +34,8 @@ _RIGHTS = {kind.name: kind.right for kind in FILE_KINDS}
 
 
 def routes() -> list[PageRoute]:
-    views, rights = _Uploads(), tuple(_RIGHTS.values())
+    views = _Uploads()
+    rights = tuple(_RIGHTS.values())
     return [
         PageRoute("GET", "/ui/files", views.files, "files", rights),
         PageRoute("POST", "/ui/files", views.receive, "files", reads_body=True),
@@ -51,7 +52,7 @@ class _Uploads:
 
     async def files(self, visit: Visit) -> Response:
         uploads = self._store.of(_owner(visit))[::-1]
-        states = [(each.id, each.revision, each.state) for each in uploads]
+        states = [(upload.id, upload.revision, upload.state) for upload in uploads]
         visit.stop_if_unchanged(states)
         return visit.render(
             "files", uploads=uploads, megabytes=FILE_BYTES_MAX >> 20, **await _choices(visit)
@@ -130,7 +131,8 @@ def _owner(visit: Visit, token: str = "") -> Hashable:
 
 
 async def _read_upload(visit: Visit) -> UploadedFile:
-    _, content = visit.language, StoredFile()
+    _ = visit.language
+    content = StoredFile()
     if not any(map(visit.may, _RIGHTS.values())):
         raise PermissionDenied(_("You may not upload files."))
     try:
@@ -162,10 +164,13 @@ def _chosen_kind(visit: Visit) -> dict[str, Any]:
 
 def _is_due(visit: Visit, upload: UploadedFile, action: str) -> bool:
     """Return whether a form still fits the upload, which another request may have changed."""
-    if upload.state == "preview":
-        is_current = visit.form.get("revision", "0") == str(upload.revision)
-        return is_current and action != "undo" and (action != "book" or upload.report is not None)
-    return (upload.state, action) in (("begun", "book"), ("booked", "undo"))
+    if upload.state != "preview":
+        return (upload.state, action) in (("begun", "book"), ("booked", "undo"))
+    if visit.form.get("revision", "0") != str(upload.revision):
+        return False  # The visitor has not seen the present preview.
+    if action == "book":
+        return upload.report is not None
+    return action != "undo"
 
 
 async def _step(visit: Visit, upload: UploadedFile, action: str) -> None:
@@ -176,20 +181,34 @@ async def _step(visit: Visit, upload: UploadedFile, action: str) -> None:
     if action == "restart":
         upload.restart(_chosen_kind(visit))
     elif action == "answer":
-        for asked, question in enumerate(upload.questions):
-            for given, answer in enumerate(question.answers):
-                if visit.form.get(f"answer-{asked}") == str(given):
-                    upload.answered.append((question, answer))
-                    upload.review.change(answer.options)
-    elif action == "columns" and (layout := upload.review.layout):
-        roles = {
-            heading: new
-            for number, (heading, old) in enumerate(layout.columns.items())
-            if (new := visit.form.get(f"column-{number}", old)) != old
-        }
-        location, scans = visit.form.get("location") or None, "scans" in visit.form
-        upload.review.change({"columns": roles, "location": location, "scans": scans})
+        _take_answers(visit, upload)
+    elif action == "columns":
+        _take_columns(visit, upload)
     return await upload_steps.preview(visit, upload)
+
+
+def _take_answers(visit: Visit, upload: UploadedFile) -> None:
+    """Apply the answers in the form. A question without a valid answer is asked again."""
+    for question_number, question in enumerate(upload.questions):
+        chosen = visit.form.get(f"answer-{question_number}")
+        for answer_number, answer in enumerate(question.answers):
+            if chosen == str(answer_number):
+                upload.answered.append((question, answer))
+                upload.review.change(answer.options)
+
+
+def _take_columns(visit: Visit, upload: UploadedFile) -> None:
+    """Apply the form with the columns. Only a changed role counts as the visitor's decision."""
+    layout = upload.review.layout
+    if layout is None:
+        return
+    roles = {}
+    for number, (heading, shown_role) in enumerate(layout.columns.items()):
+        chosen_role = visit.form.get(f"column-{number}", shown_role)
+        if chosen_role != shown_role:
+            roles[heading] = chosen_role
+    location = visit.form.get("location") or None
+    upload.review.change({"columns": roles, "location": location, "scans": "scans" in visit.form})
 
 
 async def _render(visit: Visit, upload: UploadedFile) -> Response:
@@ -211,6 +230,6 @@ async def _choices(visit: Visit) -> dict[str, Any]:
     with suppress(Unavailable, OutcomeUnknown):
         if visit.may("count"):
             listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
-            counts = [each async for each in listed if each.state == "open"]
+            counts = [count async for count in listed if count.state == "open"]
     locations = visit.locations()
-    return {"kinds": kinds, "counts": [each for each in counts if each.location in locations]}
+    return {"kinds": kinds, "counts": [count for count in counts if count.location in locations]}
