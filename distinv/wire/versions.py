@@ -55,3 +55,4 @@ class Since:
     ONE_COUNT_RULE = 4  # Back-dated and reversed counts, and an allowance per shipped line.
     REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4
+    EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.

@@ -3,11 +3,17 @@
 Each counted quantity is compared with the stock at the time of the count, and only the difference
 (its *variance*) is applied, so the shop can stay open. `counting` keeps the variance current until
 then. A line is *superseded* if a later count or a `set_on_hand` has overtaken it.
+
+Invariant: a line that adds up several shelves has the time of the earliest, whichever was entered
+first. `_at_earlier_time` has the exceptions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+
+from msgspec.structs import replace
 
 from distinv.inventory.apply import counting, protocol_3_counts, stocktake_rows, stocktake_steps
 from distinv.inventory.apply.timeline import Count, Timeline
@@ -33,6 +39,9 @@ from distinv.inventory.protocol.outcomes import CountLineRow, CountRow, CountSta
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 from distinv.wire.versions import Since
+
+_REPORTED_SUBJECTS_MAX = 10
+"""An outcome with this many subjects gets no more former lines, so that it fits a message."""
 
 
 @applies(OpenCount)
@@ -74,11 +83,46 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
         )
         return counting.compared(transaction, cell, line)
 
-    stocktake_steps.record_lines(transaction, operation, new_line)
+    def date_sum(cell: LevelCell, line: CountLineRow) -> CountLineRow:
+        if not line.seq or time_us >= line.time_us:  # A line of protocol 2 has no seq or time.
+            return line
+        dated = _at_earlier_time(transaction, line, partial(new_line, cell))
+        if dated.expected != line.expected:
+            _report_former_line(transaction, operation.count, line)
+        return dated
+
+    if transaction.protocol < Since.EARLIEST_SHELF:
+        stocktake_steps.record_lines(transaction, operation, new_line)
+    else:
+        stocktake_steps.record_lines(transaction, operation, new_line, date_sum)
 
 
 applies(RecordCount)(_record_count)
 applies(AddToCount)(_record_count)
+
+
+def _at_earlier_time(
+    transaction: Transaction, line: CountLineRow, earlier_line: Callable[[int], CountLineRow]
+) -> CountLineRow:
+    """Compare a line's quantity with the stock at the time of an earlier shelf.
+
+    The line stays as it is if that stock is unknown, or if a newer figure has replaced it, because
+    the later shelves would be lost too. The client then sees the unused time, and warns.
+    """
+    if Timeline.of(transaction).is_exhausted:
+        return line
+    try:
+        earlier = earlier_line(line.counted)
+    except OperationRejected:
+        return line
+    return line if earlier.superseded else earlier
+
+
+def _report_former_line(transaction: Transaction, count: int, line: CountLineRow) -> None:
+    """List a line's former time in the outcome, so that the client can warn of sales in between."""
+    if len(transaction.subjects) < _REPORTED_SUBJECTS_MAX:
+        row = stocktake_rows.find_open(transaction, count)
+        transaction.subjects.append(replace(row, lines=(line,)))
 
 
 @applies(RemoveFromCount)

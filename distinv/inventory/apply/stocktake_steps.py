@@ -49,8 +49,13 @@ def record_lines(
     transaction: Transaction,
     operation: RecordCount | AddToCount,
     new_line: Callable[[LevelCell, int], CountLineRow],
+    date_sum: Callable[[LevelCell, CountLineRow], CountLineRow] = lambda cell, line: line,
 ) -> None:
-    """Put counted quantities into a stocktake. `new_line` compares a quantity with its level."""
+    """Put counted quantities into a stocktake.
+
+    `new_line` compares a quantity with its level. `date_sum` may give another time to a line after
+    a shelf has been added to it.
+    """
     row = stocktake_rows.find_open(transaction, operation.count)
     counted: dict[str, int] = {}
     for line in operation.lines:  # The same SKU may be on two shelves.
@@ -60,7 +65,8 @@ def record_lines(
     for sku, quantity in sorted(counted.items()):
         cell = transaction.tables.level(sku, row.location)
         if isinstance(operation, AddToCount) and sku in old_lines:
-            new_lines[sku] = _with_units_added(transaction, old_lines[sku], cell, quantity)
+            summed = _with_units_added(transaction, old_lines[sku], cell, quantity)
+            new_lines[sku] = date_sum(cell, summed)
         else:
             new_lines[sku] = new_line(cell, quantity)
     lines = old_lines | new_lines

@@ -235,6 +235,11 @@ class Timeline:
             transaction.timeline = cls(transaction)
         return transaction.timeline
 
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the budget is spent, so that the command must read no more history."""
+        return self._budget_left < 0
+
     def charge(self, cost: int) -> None:
         """Spend a part of the budget, and reject the command if it is exhausted."""
         self._budget_left -= cost

@@ -180,6 +180,11 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
     counts: tuple[CountRow, ...] = ()
+    """The stocktakes that the command changed, with the lines concerned.
+
+    If an earlier shelf changed the `expected` of lines, a few are also listed with their former
+    times, before the new states. Replayed outcomes omit these.
+    """
     already_counted: tuple[tuple[str, str, int], ...] = ()
     """The movements that a physical count already contained, as (sku, location, delta)."""
 

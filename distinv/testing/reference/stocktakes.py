@@ -79,7 +79,8 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
     for (sku, location), counted in sorted(sums(lines, stocktake["location"]).items()):
         state.check_known([(sku, location)])
         if add and sku in old_lines:
-            new_lines.append(_add_to_line(state, count, old_lines[sku], counted))
+            summed = _add_to_line(state, count, old_lines[sku], counted)
+            new_lines.append(_at_earliest_shelf(state, count, (sku, location), summed))
         else:
             new_lines.append(_record_line(state, count, (sku, location), counted))
     for line in new_lines:
@@ -89,11 +90,26 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
 
 
 def _add_to_line(state: State, count: int, line: Row, more: int) -> Row:
-    """Return a line with the units of another shelf. The line keeps the time of its first shelf."""
+    """Return a line with the units of another shelf."""
     _check_unit(state, count, line["sku"])
     if line["superseded"]:
         raise Rejection("rejected")  # The new units would be ignored together with the old ones.
     return line | {"counted": line["counted"] + more, "variance": line["variance"] + more}
+
+
+def _at_earliest_shelf(state: State, count: int, key: LevelKey, line: Row) -> Row:
+    """Date a line by the shelf that is being added, if that is earlier and can be compared."""
+    if state.protocol < Since.EARLIEST_SHELF:
+        return line
+    occurrence = count_occurrence(state)
+    if occurrence.time_us >= state.recordings[count, line["sku"]].occurrence.time_us:
+        return line
+    try:
+        if compared(state, key, line, occurrence)["superseded"]:
+            return line
+    except Rejection:
+        return line
+    return _record_line(state, count, key, line["counted"])
 
 
 def _record_line(state: State, count: int, key: LevelKey, counted: int) -> Row:
