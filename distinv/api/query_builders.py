@@ -644,6 +644,11 @@ def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery
     return _prepare(queries.UnknownNamesQuery(*names), {}, _expect(queries.Unknown))
 
 
+def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[queries.LatestCounts]:
+    """Find the latest physical count of up to 1,000 (sku, location) pairs."""
+    return _prepare(queries.LatestCountsQuery(tuple(keys)), {}, _expect(queries.LatestCounts))
+
+
 def _expect(kind: type[T]) -> Callable[[Any], T]:
     """Return a function that checks that a response has the type `kind`, and returns the
     response.

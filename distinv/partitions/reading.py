@@ -79,7 +79,7 @@ def _split_levels(query: q.LevelsQuery, count: int) -> Parts:
     keys: dict[int, list[tuple[str, str]]] = {}
     for sku, location in query.keys:
         keys.setdefault(partition_number(sku, count), []).append((sku, location))
-    return {number: q.LevelsQuery(tuple(own)) for number, own in keys.items()}
+    return {number: replace(query, keys=tuple(own)) for number, own in keys.items()}
 
 
 def _split_names(query: q.UnknownNamesQuery, count: int) -> Parts:
@@ -181,6 +181,13 @@ async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.L
     return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
+async def _latest_counts(
+    requests: Requests, query: q.LatestCountsQuery, parts: Parts
+) -> q.LatestCounts:
+    found = await _query_each(requests, parts)
+    return q.LatestCounts(NO_SEQ, tuple(row for result in found for row in result.rows))
+
+
 async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts) -> q.Unknown:
     found = await _query_each(requests, parts)
     return q.Unknown(
@@ -259,6 +266,7 @@ _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = 
     q.LevelsQuery: _levels,
     q.LocationsQuery: _locations,
     q.UnknownNamesQuery: _unknown,
+    q.LatestCountsQuery: _latest_counts,
     q.DigestQuery: _digest,
 }
 require_all(

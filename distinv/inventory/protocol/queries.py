@@ -377,6 +377,15 @@ class ReorderPointsQuery(LowStockQuery, frozen=True, tag=21):
         _check_by_sku(self, limits)
 
 
+@query(right="read", routing=QueryRouting.MERGED)
+class LatestCountsQuery(LevelsQuery, frozen=True, tag=22):
+    """Find the latest physical count of each level that has one, even in an open stocktake."""
+
+    def check(self, limits: Limits) -> None:
+        _check_page(len(self.keys), limits)
+        LevelsQuery.check(self, limits)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
@@ -559,6 +568,21 @@ class PastLevels(ArrayStruct, frozen=True, tag=14):
     """If requested, the name of each listed item, and its unit and scale at that position."""
 
 
+class LatestCountRow(ArrayStruct, frozen=True):
+    sku: str
+    location: str
+    time_us: int
+    applied_seq: int
+    """The command that applied the count, or 0 for a line of an open stocktake."""
+    variance: int | None = None
+    """The variance, or None if it must be read from the ledger at `applied_seq`."""
+
+
+class LatestCounts(ArrayStruct, frozen=True, tag=15):
+    seq: int
+    rows: tuple[LatestCountRow, ...]
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -574,6 +598,7 @@ QueryResult: TypeAlias = (
     | History
     | Unknown
     | PastLevels
+    | LatestCounts
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode

@@ -46,6 +46,9 @@ from distinv.inventory.protocol.queries import (
     ItemQuery,
     Items,
     KeyStatus,
+    LatestCountRow,
+    LatestCounts,
+    LatestCountsQuery,
     LedgerPage,
     LedgerQuery,
     LedgerUntilQuery,
@@ -347,6 +350,25 @@ class Reader:
         remaining = tuple(row for row in listed if not counts.horizon.covers(row))
         return Counts(self.seq, remaining, listed[-1].id if len(rows) > query.limit else None)
 
+    def latest_counts(self, query: LatestCountsQuery) -> LatestCounts:
+        """Return each level's applied count, unless an open stocktake has a later line for it."""
+        latest: dict[tuple[str, str], LatestCountRow] = {}
+        for key in query.keys:
+            last = self._tables.last_counts.get(key)
+            if last is not None:
+                latest[key] = LatestCountRow(*key, last.time_us, last.applied_seq)
+        wanted = frozenset(query.keys)
+        for stocktake in self._tables.counts.live.values():
+            for line in stocktake.lines:
+                key = line.sku, stocktake.location
+                if key not in wanted or line.superseded:
+                    continue
+                if key not in latest or line.time_us > latest[key].time_us:
+                    latest[key] = LatestCountRow(
+                        *key, line.time_us, 0, line.counted - line.expected
+                    )
+        return LatestCounts(self.seq, tuple(latest.values()))
+
     def low_stock(self, query: LowStockQuery) -> LowStocks:
         self._tables.write()
         database, low_only = self._tables.database, not isinstance(query, ReorderPointsQuery)
@@ -432,6 +454,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     DigestQuery: Reader.digest,
     ReservationsQuery: Reader.reservations,
     CountsQuery: Reader.counts,
+    LatestCountsQuery: Reader.latest_counts,
     LowStockQuery: Reader.low_stock,
     ReorderPointsQuery: Reader.low_stock,
     HistoryQuery: Reader.history,
