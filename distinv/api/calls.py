@@ -31,6 +31,7 @@ from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.corrections import warn_if_not_restocked
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
+from distinv.api.unused_times import may_ignore_time, warn_of_unused_times
 from distinv.api.values import reading_replayed_result, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
@@ -109,9 +110,10 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 
 async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
-    if call.sellable_by_default:
+    if call.sellable_by_default or may_ignore_time(call.operations):
         value, accepted = await send_observed(backend, with_outcome(call), timeout)
         warn_if_reopened(call, accepted)
+        await warn_of_unused_times(backend, call.operations, accepted)
     elif OPEN_ATTEMPTS:
         value = await send_observed(backend, call, timeout)
     else:

@@ -796,7 +796,9 @@ class BlockingInventory:
         overwriting a sale that happened after you read the level.
 
         This supersedes the level's earlier lines in open stocktakes. With `reason="count"`, it is a
-        physical count at `occurred_at`: later movements are kept, and a later count supersedes it.
+        physical count at `occurred_at`: later movements are kept, and a later count supersedes it. With
+        any other reason, the quantity applies now, and a warning is logged if the level has changed
+        since `occurred_at`.
 
         Args:
             sku: SKU of the item.
@@ -947,7 +949,8 @@ class BlockingInventory:
     ) -> Count:
         """Start a stocktake of one location.
 
-        Sales and other commands can continue during the stocktake.
+        Sales and other commands can continue during the stocktake. `occurred_at` does not date its
+        lines, and logs a warning: pass the time of a count to `record_count`.
 
         Args:
             location: Name of the location.
@@ -990,7 +993,8 @@ class BlockingInventory:
             count: The stocktake or its id.
             lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
                 sequence of lines. The lines must not specify a location.
-            add: Add to the quantities recorded so far, for a SKU that is on several shelves.
+            add: Add to the quantities recorded so far, for a SKU that is on several shelves. The
+                line has the time of its earliest shelf.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -1058,7 +1062,8 @@ class BlockingInventory:
 
         Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
         SKUs that were not recorded are unchanged. A line is skipped if a later count or `set_on_hand`
-        has superseded it.
+        has superseded it. Each line keeps its time from `record_count`. A warning is logged if an
+        earlier `occurred_at` here would have changed the result.
 
         Args:
             count: The stocktake or its id.

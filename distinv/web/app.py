@@ -21,6 +21,7 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from distinv.api.json_values import as_json
+from distinv.api.unused_times import collecting_warnings
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownItem
@@ -278,7 +279,9 @@ class _PathHandler:
                 return empty
             stream: Response = await operation.run(call, **parts)
             return stream
-        response = _as_response(operation, request, await operation.run(call, **parts))
+        with collecting_warnings(call.warnings):
+            result = await operation.run(call, **parts)
+        response = _as_response(operation, request, result)
         for warning in call.warnings:
             LOGGER.warning("%s %s: %s", request.method, operation.path, warning)
             response.headers.append(WARNING_HEADER, warning)

@@ -25,6 +25,7 @@ from distinv.api.cursors import decode_cursor
 from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
 from distinv.api.query_builders import ReadOptions
+from distinv.api.unused_times import warn_of_unused_times
 from distinv.client.client import InventoryClient
 from distinv.errors import (
     DistinvError,
@@ -158,8 +159,10 @@ class Call:
         return await self.client.resolve(key) is not None
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
-        """Send a command, and warn if it implicitly makes a location sellable again."""
-        value, accepted = await backend_of(self.client).send(with_outcome(command), None)
+        """Send a command, and warn if it ignores a time or implicitly reopens a location."""
+        backend = backend_of(self.client)
+        value, accepted = await backend.send(with_outcome(command), None)
+        await warn_of_unused_times(backend, command.operations, accepted)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
         by_default = command.sellable_by_default

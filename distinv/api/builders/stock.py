@@ -166,7 +166,9 @@ def set_on_hand(
     overwriting a sale that happened after you read the level.
 
     This supersedes the level's earlier lines in open stocktakes. With `reason="count"`, it is a
-    physical count at `occurred_at`: later movements are kept, and a later count supersedes it.
+    physical count at `occurred_at`: later movements are kept, and a later count supersedes it. With
+    any other reason, the quantity applies now, and a warning is logged if the level has changed
+    since `occurred_at`.
 
     Args:
         sku: SKU of the item.

@@ -18,7 +18,8 @@ __all__ = ["apply_count", "discard_count", "open_count", "record_count", "remove
 def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Count]:
     """Start a stocktake of one location.
 
-    Sales and other commands can continue during the stocktake.
+    Sales and other commands can continue during the stocktake. `occurred_at` does not date its
+    lines, and logs a warning: pass the time of a count to `record_count`.
 
     Args:
         location: Name of the location.
@@ -47,7 +48,8 @@ def record_count(
         count: The stocktake or its id.
         lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
             sequence of lines. The lines must not specify a location.
-        add: Add to the quantities recorded so far, for a SKU that is on several shelves.
+        add: Add to the quantities recorded so far, for a SKU that is on several shelves. The
+            line has the time of its earliest shelf.
         **options: See `CommandOptions`.
 
     Returns:
@@ -96,7 +98,8 @@ def apply_count(
 
     Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
     SKUs that were not recorded are unchanged. A line is skipped if a later count or `set_on_hand`
-    has superseded it.
+    has superseded it. Each line keeps its time from `record_count`. A warning is logged if an
+    earlier `occurred_at` here would have changed the result.
 
     Args:
         count: The stocktake or its id.

@@ -1,0 +1,206 @@
+"""Warnings for an `occurred_at` that a command does not use, although it would change the stock.
+
+On `open_count`, `apply_count` or a plain `set_on_hand`, the time may be that of the count. It may
+also be a posting date for figures that are current, and using it would then subtract the later
+sales twice. Only the caller knows which is meant, so the command keeps its effect, and warns.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import partial
+from typing import NamedTuple
+
+from distinv.api import paging, query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.config import SECOND
+from distinv.errors import DistinvError
+from distinv.inventory.protocol.commands import (
+    AddToCount,
+    ApplyCount,
+    ApplyCountIfUnchanged,
+    Kind,
+    Operation,
+    SetOnHand,
+)
+from distinv.inventory.protocol.history import COUNT
+from distinv.inventory.protocol.outcomes import Accepted, CountRow
+from distinv.inventory.protocol.queries import CountsQuery
+from distinv.model import LedgerEntry, datetime_of
+
+LOGGER = logging.getLogger("distinv.client")
+
+_TRANSIT_US = SECOND
+"""A time that is less than this before its command just means "now"."""
+_ONE_VISIT_US = 300 * SECOND
+"""The scans of an item within this time are one count, so they need no look at the ledger."""
+_PAGES_MAX = 20
+"""The ledger pages to read before warning without proof, because the caller is waiting."""
+
+_OPENED = (
+    "occurred_at on open_count does not date the stocktake's lines. Pass the time of each count to "
+    "record_count, or the goods that were sold since then go on sale again."
+)
+_APPLIED = (
+    "occurred_at on apply_count does not date the stocktake's lines, and {sku!a} may have moved "
+    "between that time and its line. If it was counted at that time, its stock is now wrong: "
+    "reverse the command, and pass the time to record_count in a new stocktake."
+)
+_OVERWRITTEN = (
+    "set_on_hand did not use occurred_at, because its reason is not 'count', and {sku!a} may have "
+    "moved since that time. If the quantity dates from that time, the stock is now wrong: reverse "
+    "the command, and repeat it with the reason 'count'."
+)
+_ADDED = (
+    "The shelves of {sku!a} were counted at different times, and its stock may have moved in "
+    "between. A line has only one time, so its variance can be wrong: count all its shelves again."
+)
+
+_collector: ContextVar[list[str] | None] = ContextVar("unused_times", default=None)
+
+
+class _Period(NamedTuple):
+    """The time between a stated time and the one that was used instead."""
+
+    start_us: int
+    end_us: int
+
+
+_Periods = Mapping[tuple[str, str], _Period]
+"""A period for each (sku, location)."""
+
+
+@contextmanager
+def collecting_warnings(warnings: list[str]) -> Iterator[None]:
+    """Append this task's warnings to a list instead of logging them, for a remote caller."""
+    token = _collector.set(warnings)
+    try:
+        yield
+    finally:
+        _collector.reset(token)
+
+
+def may_ignore_time(operations: Sequence[Operation]) -> bool:
+    """Return whether a command needs `warn_of_unused_times`. This runs for every command."""
+    for operation in operations:
+        if type(operation.about.occurred) is int and not operation.may_be_late:
+            return True
+    return False
+
+
+async def warn_of_unused_times(
+    backend: Backend, operations: Sequence[Operation], accepted: Accepted
+) -> None:
+    """Warn about an accepted command whose stated times were not used. This never raises."""
+    kinds = {operation.kind for operation in operations}
+    overwritten: dict[tuple[str, str], _Period] = {}
+    added: dict[tuple[str, str], _Period] = {}
+    for operation in operations:
+        stated_us = operation.about.occurred
+        if type(stated_us) is not int:
+            continue
+        stated_us = max(0, min(stated_us, accepted.time_us))
+        is_back_dated = accepted.time_us - stated_us >= _TRANSIT_US
+        if isinstance(operation, AddToCount):
+            added |= _between_shelves(operation, stated_us, accepted)
+        elif isinstance(operation, SetOnHand):
+            if is_back_dated and operation.about.reason != COUNT:
+                overwritten[operation.sku, operation.location] = _Period(
+                    stated_us, accepted.time_us
+                )
+        elif isinstance(operation, ApplyCount | ApplyCountIfUnchanged) and is_back_dated:
+            periods = await _until_lines(backend, operation.count, stated_us, accepted)
+            await _warn_if_moved(backend, periods, accepted, _APPLIED)
+        elif operation.kind == Kind.OPEN_COUNT and Kind.RECORD_COUNT not in kinds:
+            _warn(_OPENED)  # The lines come later, so nothing shows yet whether the time matters.
+    await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
+    await _warn_if_moved(backend, added, accepted, _ADDED)
+
+
+def _between_shelves(operation: AddToCount, stated_us: int, accepted: Accepted) -> _Periods:
+    """Return the period between each added shelf and the shelves that its line had before.
+
+    If the added shelf has given its time to a line, the outcome also lists the former line.
+    """
+    skus = {line.sku for line in operation.lines}
+    periods = {}
+    for stocktake in accepted.counts:
+        for line in stocktake.lines:
+            if stocktake.id != operation.count or line.sku not in skus:
+                continue
+            level = line.sku, stocktake.location
+            if stated_us < line.time_us:
+                periods[level] = _Period(stated_us, line.time_us)
+            elif stated_us - line.time_us >= _ONE_VISIT_US:
+                periods[level] = _Period(line.time_us, stated_us)
+    return periods
+
+
+async def _until_lines(
+    backend: Backend, count: int, stated_us: int, accepted: Accepted
+) -> _Periods:
+    """Return the period from a stated time to each later line of an applied stocktake."""
+    query = query_builders.PreparedQuery(CountsQuery(count), lambda answer: answer.counts[0])
+    try:
+        stocktake: CountRow = await backend.query(query)
+    except DistinvError:  # No line is later than the command that applied it.
+        period = _Period(stated_us, accepted.time_us)
+        return {(level.sku, level.location): period for level in accepted.levels}
+    return {
+        (line.sku, stocktake.location): _Period(stated_us, line.time_us)
+        for line in stocktake.lines
+        if line.time_us > stated_us and not line.superseded
+    }
+
+
+async def _warn_if_moved(
+    backend: Backend, periods: _Periods, accepted: Accepted, template: str
+) -> None:
+    if not periods:
+        return
+    sku = await _moved_sku(backend, periods, accepted)
+    if sku is not None:
+        _warn(template.format(sku=sku))
+
+
+async def _moved_sku(backend: Backend, periods: _Periods, accepted: Accepted) -> str | None:
+    """Return a SKU whose stock changed in its period, or None if the ledger shows that none did."""
+    first_sku, first_location = next(iter(periods))
+    start_us = min([period.start_us for period in periods.values()])
+    build = partial(query_builders.ledger, since=datetime_of(start_us), timeout=1)
+    if len(periods) == 1:
+        build = partial(build, sku=first_sku, location=first_location)
+    pages = paging.pages(backend, build)
+    # The command has been applied, so its call must not fail, even without the right to read.
+    with suppress(DistinvError):
+        for _ in range(_PAGES_MAX):
+            page = await anext(pages)
+            for entry in page:
+                if entry.seq != accepted.seq and _is_change_in(periods, entry):
+                    return entry.sku
+            if page.next is None:
+                return None
+    return first_sku
+
+
+def _is_change_in(periods: _Periods, entry: LedgerEntry) -> bool:
+    """Return whether an entry changed its level during that level's period."""
+    period = periods.get((entry.sku, entry.location))
+    if period is None:
+        return False
+    if not entry.delta and entry.reason != COUNT:  # A count matters even without a variance.
+        return False
+    happened = min(entry.occurred_at or entry.at, entry.at)
+    return period.start_us < time_us_of(happened) <= period.end_us
+
+
+def _warn(message: str) -> None:
+    warnings = _collector.get()
+    if warnings is None:
+        LOGGER.warning("%s", message)
+    else:
+        warnings.append(message)
