@@ -131,6 +131,8 @@ PRICE = re.compile(
     r"|\b(cena|rrp|msrp|uvp|ek|vk|eur|usd|gbp|chf)\b|[€$£]"
 )
 """Matches the heading of a price. The values of shelves, versions and dates can look the same."""
+ARRIVED = re.compile(r"receiv|deliver|ship|liefer|livr|accept|arriv", re.I)
+"""Matches a heading or a status that speaks of goods that came, as opposed to those ordered."""
 _LOT_DETAIL = re.compile(r"receiv|eingang|expir|bestbefore|^(rack|aisle|zone|fach|id|line|pos|no)$")
 _WORD = re.compile(r"[^\W\d_]+")
 _CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")

@@ -1,0 +1,142 @@
+"""Recognize columns by their values, where the heading alone does not give the role."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Container, Iterable, Sequence
+from itertools import pairwise
+from typing import Any
+
+from distinv.files.orders.days import FIXED_DATE
+from distinv.files.reading.cell_formats import clean
+from distinv.files.reading.columns import Columns
+from distinv.files.reading.table import Table
+from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of
+from distinv.files.suggesting.missing_columns import DATE
+from distinv.files.suggesting.topics import topic_of
+from distinv.files.words import heading_of, scope_of
+
+_CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
+"""Matches the heading of a date that can differ between two exports of the same sale."""
+_SPELLED_DATE = re.compile(r"20\d\d[01]\d[0-3]\d$|(\d\d?\W+\w{3,9}|\w{3,9}\W+\d\d?)\W+20\d\d\b")
+_ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
+_NUMBERED = ("shelf", "regal", "user", "device", "scanner", "symbology")
+"""Headings in a file of scans whose numbers are names."""
+_QUANTITY = re.compile(r"(?P<whole>[+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)?")
+"""Matches `3`, `2.5` or `4 pcs`, but not a number as long as a timestamp."""
+
+
+def find_direction(table: Table) -> None:
+    """Read a column such as `Type` as the direction if all its words are known, for both ways."""
+    columns = table.columns
+    if "direction" in columns.cells or "subtract" in columns.cells:
+        return
+    found = []
+    for position in columns.unused:
+        if topic_of(table.headings[position]) != "kind":
+            continue
+        directions = {direction_of(cell) for cell in table.column(position) if cell != ""}
+        if directions == {"in", "out"}:
+            found.append(position)
+    if len(found) == 1:  # The user must choose between several.
+        columns.assign("direction", found[0])
+
+
+def date_position(columns: Columns, first_rows: Sequence[Sequence[Any]]) -> int | None:
+    """Return the first unused column with the day of each sale, if the file needs one.
+
+    Receipt numbers may restart every day, so the day tells two sales with one number apart.
+    """
+    if columns.system or "date" in columns.cells or "occurred_at" in columns.cells:
+        return None
+    is_order = scope_of(columns.heading_for("reference")) == "order"
+    for position, name in columns.rest.items():
+        if is_order and not FIXED_DATE.fullmatch(name):  # An order has many other dates.
+            continue
+        cells = [row[position] if position < len(row) else "" for row in first_rows]
+        if are_days(columns.headings[position], cells):
+            return position
+    return None
+
+
+def are_days(heading: str, cells: Sequence[Any]) -> bool:
+    """Return whether most filled cells are dates, which every export of a sale would repeat."""
+    if topic_of(heading) in ("reversal", "status") or _CHANGING.search(heading_of(heading)):
+        return False
+    if not any(cells[:2]):  # The first sale would have a day too.
+        return False
+    filled = [str(cell) for cell in cells if cell]
+    dates = [text for text in filled if DATE.match(text) or _SPELLED_DATE.match(text)]
+    return 2 * len(dates) >= len(filled)
+
+
+def are_scans(table: Table) -> bool:
+    """Return whether each line is one unit: it has a SKU and scanner metadata, but no quantity."""
+    others = table.columns.rest
+    if set(table.columns.cells) != {"sku"} or not SCANNER_HEADINGS.issuperset(others.values()):
+        return False
+    for position, name in others.items():
+        if name not in _NUMBERED and _has_quantities(table.column(position)):
+            return False
+    return True
+
+
+def _has_quantities(cells: Iterable[Any]) -> bool:
+    """Return whether a column has numbers that are neither timestamps nor line numbers."""
+    found = (_QUANTITY.fullmatch(str(cell).strip()) for cell in cells)
+    numbers = [int(match["whole"]) for match in found if match]
+    if len(numbers) < 3:  # These are too few to show that they number the lines.
+        return bool(numbers)
+    return any(following != number + 1 for number, following in pairwise(numbers))
+
+
+def column_with_skus(
+    rows: Iterable[tuple[Columns, Sequence[Any]]],
+    skus: Container[str],
+    least: int,
+    *,
+    short_ids: bool,
+) -> str:
+    """Return the heading of another column that holds at least `least` of these SKUs, or "".
+
+    Such a column suggests that the SKUs are read from the wrong one. A short number may be a row
+    number or a price that happens to equal a SKU. It counts only if `short_ids` is true, and only
+    in a column of ids that does not number the rows.
+    """
+    found: set[tuple[str, str]] = set()
+    ids_by_label: dict[str, list[int]] = {}
+    for columns, cells in rows:
+        for position in _possible_sku_positions(columns):
+            if type(cells[position]) not in (str, int):
+                continue
+            code = clean(str(cells[position]))
+            if len(code) <= 3 and code.isdecimal():
+                if short_ids and _ID.search(heading_of(columns.headings[position])):
+                    ids_by_label.setdefault(columns.label(position), []).append(int(code))
+            elif code in skus:
+                found.add((columns.label(position), code))
+    for label, ids in ids_by_label.items():
+        if not _are_row_numbers(ids):
+            found.update((label, code) for code in map(str, ids) if code in skus)
+    return _commonest([label for label, _ in found], least)
+
+
+def _possible_sku_positions(columns: Columns) -> list[int]:
+    """Return the unused columns, and those whose role could have been confused with the SKU."""
+    positions = [*columns.unused, *columns.cells.get("barcode", ())]
+    if columns.wanted.amount:  # Only a list of items needs its names.
+        positions += columns.cells.get("name", ())
+    return positions
+
+
+def _are_row_numbers(numbers: Sequence[int]) -> bool:
+    return sorted(numbers) == list(range(min(numbers), max(numbers) + 1))
+
+
+def _commonest(labels: Sequence[str], least: int) -> str:
+    """Return the most frequent label if it occurs `least` times or more, or else ""."""
+    if not labels:
+        return ""
+    label, count = Counter(sorted(labels)).most_common(1)[0]  # Sorting makes a tie repeatable.
+    return label if count >= least else ""

@@ -1,0 +1,179 @@
+"""Checks for files whose rows are all valid, but which would not book what the user expects."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
+from typing import Any
+
+from attrs import frozen
+
+from distinv._util.messages import Message, join_messages, term
+from distinv.files.questions import asking
+from distinv.files.reading.columns import Columns, ignore
+from distinv.files.reading.table import Row, Table
+from distinv.files.suggesting.missing_columns import choices
+from distinv.files.suggesting.places import section_place
+from distinv.files.suggesting.titles import book_at
+from distinv.files.suggesting.topics import topic_of
+from distinv.model import MAIN, Question
+
+_SAMPLED_ROWS = 50
+_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
+"""Matches the name that a spreadsheet program gives its first sheet, such as `Tabelle1`."""
+
+
+def sample_rows(table: Table) -> list[Any]:
+    """Return the cells of the first rows, which show the columns worth offering in a question."""
+    return [row.cells for row in islice(table.cell_rows(), _SAMPLED_ROWS)]
+
+
+class UsableRowCheck:
+    """Stops a file whose rows are all skipped, since a broken export must not pass as a success."""
+
+    def __init__(self, table: Table, lack_of: Callable[[Mapping[str, Any]], str]) -> None:
+        """`lack_of` returns the role that a row's values lack, `total` for a total, or else ""."""
+        self._table = table
+        self._lack_of = lack_of
+        self._is_satisfied = False
+        self._first_lines: dict[str, int] = {}
+        """The first line for each lacking role, and for each reason to skip a row."""
+
+    @property
+    def has_rows(self) -> bool:
+        """Whether the file has any row other than a total."""
+        return self._is_satisfied or bool(self._first_lines)
+
+    def add(self, row: Row, parts: Sequence[dict[str, Any]]) -> None:
+        """Note why a row is unusable, until one is usable. `parts` has its values by location."""
+        if self._is_satisfied:
+            return
+        reasons = [row.skip or self._lack_of(part) for part in parts]
+        if row.problem or not all(reasons):  # An invalid row is reported anyway.
+            self._is_satisfied = True
+            return
+        for reason in reasons:
+            if reason != "total":  # A SKU such as "Total" is judged against the existing items.
+                self._first_lines.setdefault(reason, row.line)
+
+    def check(self, columns_of_file: Callable[[], Columns]) -> None:
+        """Raise AnswerNeeded if no row was usable. The answers come from `columns_of_file()`."""
+        if self._is_satisfied or not self._first_lines:
+            return
+        wanted = self._table.wanted
+        lacking_role = wanted.amount if wanted.amount in self._first_lines else "sku"
+        skip_reasons = [reason for reason in self._first_lines if reason not in wanted.needed]
+        if not skip_reasons:
+            raise asking(self._ask_about_empty_column(lacking_role, columns_of_file))
+        if wanted.subject != "changes":  # In a list of changes, only the user's answers skip lines.
+            raise asking(self._ask_about_skipped_lines(skip_reasons, lacking_role))
+
+    def _ask_about_skipped_lines(self, reasons: Sequence[str], lacking_role: str) -> Question:
+        """Say why every line is skipped, and offer to ignore the column that causes it."""
+        text = Message(
+            "nothing can be imported: the file has only lines {reasons} (see line {line})",
+            reasons=join_messages(Message(" and "), map(_translatable, sorted(reasons))),
+            line=self._first_lines[reasons[0]],
+        )
+        if lacking_role in self._first_lines:
+            text = Message(
+                "{cause} and lines without a value for {role}", cause=text, role=term(lacking_role)
+            )
+        label = self._column_that_skips(reasons)
+        return Question("column", label, text, (ignore(label),) if label else ())
+
+    def _column_that_skips(self, reasons: Sequence[str]) -> str:
+        """Return a column whose only use is to skip these lines, so that it can be ignored."""
+        table = self._table
+        for rule in reversed(table.layout.skip):
+            if rule.reason not in reasons:
+                continue
+            for label in (*rule.when, *rule.unless):
+                if label not in table.meanings:
+                    return label
+        return table.heading_for("tracked") or table.heading_for("untracked")
+
+    def _ask_about_empty_column(
+        self, role: str, columns_of_file: Callable[[], Columns]
+    ) -> Question:
+        """Say that no line has a SKU or a quantity, and offer the columns that may hold it."""
+        table = self._table
+        if role == "sku":
+            lack = Message("no line has a SKU")
+        else:
+            lack = Message("no line has a quantity")
+        if label := table.heading_for(role):
+            lack = Message("{lack} in column {label!r:.60}", lack=lack, label=label)
+        text = Message(
+            "nothing can be imported: {lack}; fill it in, in the file or in the system that "
+            "exported it",
+            lack=lack,
+        )
+        if isinstance(table.options.columns, Sequence):  # There are no headings to offer.
+            return Question("missing_column", role, text)
+        answers = choices(role, columns_of_file(), sample_rows(table))
+        return Question("missing_column", role, text, tuple(answers))
+
+
+def _translatable(reason: str) -> Message:
+    """Return a reason to skip as a message. That of a layout's rule is a plain string."""
+    return reason if isinstance(reason, Message) else term(reason)
+
+
+@frozen
+class _SectionTitle:
+    """A line with only the name of a location, as in a report that is grouped by branch."""
+
+    line: int
+    location: str
+
+
+class DefaultLocationCheck:
+    """Warns or asks if every line goes to the default location, but another may be meant."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._amount = table.wanted.amount
+        self._has_locations = False
+        self._section: _SectionTitle | None = None
+
+    def add(self, row: Row, parts: Sequence[dict[str, Any]], cells: Sequence[Any]) -> None:
+        """Look for the first section title, for as long as no row has a location of its own."""
+        if "location" in parts[0]:
+            self._has_locations = True
+        if self._has_locations or self._section is not None:
+            return
+        may_be_title = self._amount not in row.values and not self._table.is_json
+        if may_be_title and (location := section_place(cells, self._table.locations)):
+            self._section = _SectionTitle(row.line, location)
+
+    def check(self) -> None:
+        """Raise AnswerNeeded for a section title. Add a note if unread text may name a location."""
+        table = self._table
+        if not self._amount or table.kind == "count":
+            return  # Items have no location, and a stocktake has its own.
+        if self._has_locations:
+            return
+        if self._section is not None:
+            raise asking(self._ask_about(self._section))
+        has_title = table.above or not _DEFAULT_SHEET.fullmatch(table.layout.sheet or "")
+        if has_title or any(topic_of(heading) != "money" for heading in table.unused):
+            note = Message(
+                "no location was read from the file, so every line is booked at {location!r}",
+                location=MAIN,
+            )
+            table.notes.append(note)
+
+    def _ask_about(self, section: _SectionTitle) -> Question:
+        """Ask for a location column, since no option books each section at its own location."""
+        table = self._table
+        text = Message(
+            "line {line} names the location {location!r:.60}, perhaps for the lines below it; add "
+            "a column with the location of each line",
+            line=section.line,
+            location=section.location,
+        )
+        if table.is_listed or not table.heading_for(self._amount):  # The answer needs a heading.
+            return Question("location", section.location, text)
+        return Question("location", section.location, text, (book_at(MAIN, table),))
