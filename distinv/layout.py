@@ -12,6 +12,7 @@ from typing import Any, Literal, TypeAlias
 
 from attrs import asdict, field, fields_dict, frozen
 
+from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest, StorageError
 
 IGNORE = "ignore"
@@ -106,13 +107,17 @@ class Layout:
         """Read a TOML file. Raises InvalidRequest if it is unreadable or invalid."""
         try:
             data = Path(path).read_bytes()
-            is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-            return cls.from_toml(data.decode("utf-16" if is_wide else "utf-8"))
+            is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+            return cls.from_toml(data.decode("utf-16" if is_utf16 else "utf-8"))
+        except OSError as error:
+            cause = error.strerror
         except UnicodeError:
-            cause = "save it as UTF-8"
-        except (OSError, ValueError, InvalidRequest) as error:
-            cause = getattr(error, "strerror", str(error))
-        raise InvalidRequest(f"cannot read the layout {str(path)!r}: {cause}")
+            cause = Message("save it as UTF-8")
+        except (ValueError, InvalidRequest) as error:
+            cause = text_of(error)
+        raise InvalidRequest(
+            Message("cannot read the layout {path!r}: {cause}", path=str(path), cause=cause)
+        )
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write a TOML file, replacing any earlier one atomically. Raises StorageError."""
@@ -125,7 +130,8 @@ class Layout:
             finally:
                 part.unlink(missing_ok=True)
         except OSError as error:
-            raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
+            text = Message("cannot write {path!r}: {cause}", path=str(path), cause=error.strerror)
+            raise StorageError(text) from None
 
     @classmethod
     def from_toml(cls, text: str) -> Layout:
@@ -136,20 +142,24 @@ class Layout:
             return cls.from_dict(tomllib.loads(text.removeprefix("\ufeff")))
         except (tomllib.TOMLDecodeError, RecursionError) as error:
             raise InvalidRequest(
-                f'invalid TOML: {error}; write each entry once, as in "Item no." = "sku"'
+                Message(
+                    'invalid TOML: {cause}; write each entry once, as in "Item no." = "sku"',
+                    cause=str(error),
+                )
             ) from None
 
     def to_toml(self) -> str:
         """Return the text of a layout file."""
         settings = self.to_dict()
-        tables = [
-            (f"[{name}]", settings.pop(name, {})) for name in ("columns", "statuses", "words")
-        ]
-        tables += [("[[skip]]", rule) for rule in settings.pop("skip", ())]
-        lines = _entries(settings)
-        for title, table in tables:
-            lines += ["", title, *_entries(table)] if table or title == "[columns]" else []
-        return "\n".join([*lines, ""])
+        table_lines = []
+        for name in ("columns", "statuses", "words"):
+            if name in settings:
+                table_lines += ["", f"[{name}]", *_entries(settings.pop(name))]
+        for rule in settings.pop("skip", ()):
+            if rule:
+                table_lines += ["", "[[skip]]", *_entries(rule)]
+        # In TOML, a setting below a table's title would belong to that table.
+        return "\n".join([*_entries(settings), *table_lines, ""])
 
     @classmethod
     def from_dict(cls, settings: Mapping[str, Any]) -> Layout:
@@ -158,56 +168,98 @@ class Layout:
 
         try:
             for name in ("columns", "statuses"):
-                _check_words(name, msgspec.convert(settings, dict).get(name))
+                _check_table(name, msgspec.convert(settings, dict).get(name))
             _check_names(settings, cls)
             layout = msgspec.convert(settings, cls)
         except (msgspec.ValidationError, UnicodeError) as error:
-            cause, _, where = str(error).partition(" - at `$.")
-            name = where.rstrip("`")
-            if choices := re.match(r"Literal\[(.*)\]", cls.__annotations__.get(name, "")):
-                cause = f"choose one of {choices[1]}"
-            raise InvalidRequest(f"invalid {name or 'layout'}: {cause}") from None
+            raise _invalid_setting(error) from None
         if not 0 <= layout.heading_row < 1 << 20:
-            raise InvalidRequest("heading_row must be a line number, or 0 without headings")
+            raise InvalidRequest(
+                Message("heading_row must be a line number, or 0 without headings")
+            )
         for written, rule in zip(settings.get("skip", ()), layout.skip, strict=True):
             _check_names(written, SkipRule)
-            if not (labels := {*rule.headings}) or {*labels, *rule.fill_down} - {*layout.columns}:
-                raise InvalidRequest(
-                    "a skip rule needs `when` or `unless`, with headings that are listed under "
-                    f"[columns], not {sorted(labels)!r:.200}"
-                )
+            _check_rule(rule, layout)
         return layout
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields that differ from their defaults, as plain data."""
-        settings = asdict(self, filter=lambda at, value: value not in (at.default, {}))
+        settings = asdict(self, filter=lambda setting, value: value not in (setting.default, {}))
         return {"columns": {}} | settings
 
 
-def _check_names(settings: Mapping[str, Any], of: type[Layout | SkipRule]) -> None:
+def _invalid_setting(error: Exception) -> InvalidRequest:
+    """Reword an error of msgspec for a person who edits a layout. Only its text names the field."""
+    cause, _, where = str(error).partition(" - at `$.")
+    name = where.rstrip("`")
+    choices = re.match(r"Literal\[(.*)\]", Layout.__annotations__.get(name, ""))
+    if choices:
+        cause = Message("choose one of {choices}", choices=choices[1])
+    return InvalidRequest(Message("invalid {name}: {cause}", name=name or "layout", cause=cause))
+
+
+def _check_rule(rule: SkipRule, layout: Layout) -> None:
+    """Reject a rule that would match every row, or that refers to an unknown column."""
+    tested = set(rule.headings)
+    unknown = {*tested, *rule.fill_down} - set(layout.columns)
+    if unknown or not tested:
+        raise InvalidRequest(
+            Message(
+                "a skip rule needs `when` or `unless`, with headings that are listed under "
+                "[columns], not {headings!r:.200}",
+                headings=sorted(tested),
+            )
+        )
+
+
+def _check_names(settings: Mapping[str, Any], owner: type[Layout | SkipRule]) -> None:
+    """Reject a misspelled setting, which msgspec would drop silently."""
+    known = fields_dict(owner)
     for name in settings:
-        if name not in (known := fields_dict(of)):
-            raise InvalidRequest(f"unknown setting {name!r:.60}; choose one of: {', '.join(known)}")
-
-
-def _check_words(name: str, table: object) -> None:
-    for word, value in table.items() if isinstance(table, Mapping) else ():
-        if not isinstance(value, str) or (name == "statuses" and value not in MEANINGS):
-            expected = f"one of {', '.join(MEANINGS)}" if name == "statuses" else "a role"
+        if name not in known:
             raise InvalidRequest(
-                f"{word!r:.60} under [{name}] must be {expected}, not {value!r:.60}; put names in "
-                "quotation marks, and settings above [columns]"
+                Message(
+                    "unknown setting {name!r:.60}; choose one of: {names}",
+                    name=name,
+                    names=", ".join(known),
+                )
             )
 
 
+def _check_table(name: str, table: object) -> None:
+    """Explain the usual mistakes in an edited table of columns or statuses."""
+    if not isinstance(table, Mapping):
+        return  # msgspec reports a wrong type.
+    for key, value in table.items():
+        if name == "statuses" and value not in MEANINGS:
+            expected = Message("one of {choices}", choices=", ".join(MEANINGS))
+        elif not isinstance(value, str):
+            expected = Message("a role")
+        else:
+            continue
+        raise InvalidRequest(
+            Message(
+                "{key!r:.60} under [{table}] must be {expected}, not {value!r:.60}; put names in "
+                "quotation marks, and settings above [columns]",
+                key=key,
+                table=name,
+                expected=expected,
+                value=value,
+            )
+        )
+
+
 def _entries(table: Mapping[str, Any]) -> list[str]:
-    return [
-        f"{key if re.fullmatch('[a-z_]+', key) else _toml(key)} = {_toml(value)}"
-        for key, value in table.items()
-    ]
+    """Return `key = value` in TOML for each entry. Keys other than simple names are quoted."""
+    entries = []
+    for key, value in table.items():
+        written_key = key if re.fullmatch("[a-z_]+", key) else _toml(key)
+        entries.append(f"{written_key} = {_toml(value)}")
+    return entries
 
 
 def _toml(value: object) -> str:
+    """Return a value as TOML on one line. The standard library can only read TOML."""
     if isinstance(value, Mapping):
         return f"{{ {', '.join(_entries(value))} }}"
     # JSON's scalars and lists are valid TOML, except for DEL and lone surrogates.

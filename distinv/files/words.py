@@ -48,6 +48,7 @@ TOTALS = frozenset(("grand total", "sub total", "total général")) | words_of(
     """total totals subtotal sum summe gesamt gesamtsumme zwischensumme insgesamt somme sous-total
     totale suma totaal razem soma subtotale totalt gesamtbestand"""
 )
+"""Labels of a line that sums up other lines."""
 
 STOCKLESS = words_of(
     """service services noninventory nonstock nonstocked nottracked untracked unlimited digital
@@ -57,9 +58,16 @@ STOCKLESS = words_of(
 
 _CANCELLATIONS = ("cancellation", "storno", "stornierung", "annulation")
 _AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
-_FLAG = re.compile(
+"""Matches the end of a status that says who acted, as in "cancelled by customer"."""
+_AROUND_FLAG = re.compile(
     r"^(?:(?:is|was|order|line|item|date) )+|(?: (?:at|on|am|le|el|il|op|date|datum|flag))+$"
 )
+"""Matches the words around the status in a heading such as `Is refunded` or `Cancelled at`."""
+_LINE_WORD = re.compile(r"line|item|position|artikel|ligne|linea|riga")
+_ORDER_WORD = re.compile(r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine")
+_CAMEL_CASE_GAP = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_STATUS_CHARS = 200
+"""Number of characters of a status that are examined. This limits run time and cache size."""
 
 
 def flag_of(value: object) -> bool | None:
@@ -68,39 +76,47 @@ def flag_of(value: object) -> bool | None:
 
 
 @lru_cache(2_048)
-def _words_of(text: str) -> str:
+def _plain_words(text: str) -> str:
     """Return the text in lower case, without accents and with one space between its words."""
-    text = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", unicodedata.normalize("NFKD", text))
-    letters = "".join([char for char in text if not unicodedata.combining(char)])
-    return " ".join(re.findall(r"[^\W_]+", letters.casefold().replace("ł", "l")))
+    decomposed = unicodedata.normalize("NFKD", text)
+    spaced = _CAMEL_CASE_GAP.sub(" ", decomposed)
+    unaccented = "".join([char for char in spaced if not unicodedata.combining(char)])
+    lowercase = unaccented.casefold().replace("ł", "l")  # Unicode does not decompose this letter.
+    return " ".join(re.findall(r"[^\W_]+", lowercase))
 
 
 def status_key(text: str) -> str:
-    """Only a whole status counts, because "cancellation refused" is not a cancellation."""
-    words = _words_of(text[:200]).removeprefix("wc ")
+    """Return the key under which the meaning of a status is looked up.
+
+    The key covers the whole status, because "cancellation refused" is not a cancellation.
+    """
+    words = _plain_words(text[:_STATUS_CHARS])
+    words = words.removeprefix("wc ")  # WooCommerce writes `wc-completed`.
     return _AGENT.sub("", words).replace(" ", "")
 
 
 def is_cancellation(text: str) -> bool:
     """Return whether a word for "cancelled" can also be the type of a line that undoes another."""
-    return _words_of(text[:200]).endswith(_CANCELLATIONS)
+    return _plain_words(text[:_STATUS_CHARS]).endswith(_CANCELLATIONS)
 
 
 def flag_key(heading: str) -> str:
-    """Return the key for a yes or a date under a heading such as `Refunded at`."""
-    return status_key(_FLAG.sub("", _words_of(heading[:200])))
+    """Return the key of the status that a yes or a date means under a heading like `Paid at`."""
+    words = _plain_words(heading[:_STATUS_CHARS])
+    return status_key(_AROUND_FLAG.sub("", words))
 
 
 def scope_of(heading: str) -> Literal["line", "order"] | None:
     """Return whether a column describes one line or the whole order, if its heading says so."""
-    words = _words_of(heading[:200])
-    if re.search(r"line|item|position|artikel|ligne|linea|riga", words.replace("online", "")):
+    words = _plain_words(heading[:_STATUS_CHARS])
+    if _LINE_WORD.search(words.replace("online", "")):  # An online order is not a line.
         return "line"
-    order = r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine"
-    return "order" if re.search(order, words) else None
+    if _ORDER_WORD.search(words):
+        return "order"
+    return None
 
 
-_OTHER = re.compile(r"[\W_]+")
+_NOT_ALPHANUMERIC = re.compile(r"[\W_]+")
 HEADING_CHARS = 500
 """Number of characters of a heading that are examined. This limits run time and cache size."""
 
@@ -112,4 +128,5 @@ def heading_of(cell: object) -> str:
 
 @lru_cache(2_048)
 def _normalized(text: str) -> str:
-    return _OTHER.sub("", unicodedata.normalize("NFKD", text).casefold())  # This drops accents too.
+    """Keep only letters and digits, in lower case. Decomposed accents are dropped too."""
+    return _NOT_ALPHANUMERIC.sub("", unicodedata.normalize("NFKD", text).casefold())

@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidQuantity
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.words import BLANKS, MONTHS, PIECES, TOTALS
@@ -21,7 +22,7 @@ from distinv.model import Question
 
 # --- text -------------------------------------------------------------------------------------
 
-_EDGE = "\ufeff\u200b\u200e\u2060"
+_INVISIBLE = "\ufeff\u200b\u200e\u2060"
 _FORMULA = re.compile(r'="((?:[^"]++|"")*+)"')
 _AS_TEXT = re.compile(r"'[\d=+\-@.]")
 
@@ -30,8 +31,8 @@ def clean(text: str, *, is_code: bool = True) -> str:
     """Strip padding, a `="…"` wrapper, and the apostrophe that marks a spreadsheet cell as text."""
     text = text.strip()
     if not text or (text[0] not in "='" and text.isascii()):
-        return text
-    text = text.strip(_EDGE).strip()
+        return text  # Most cells need none of the slower steps.
+    text = text.strip(_INVISIBLE).strip()
     formula = _FORMULA.fullmatch(text)
     if formula is not None:
         return formula[1].replace('""', '"')
@@ -39,6 +40,7 @@ def clean(text: str, *, is_code: bool = True) -> str:
 
 
 def is_blank(value: Any) -> bool:
+    """Return whether a cell is empty, or holds a placeholder such as `N/A`."""
     if isinstance(value, str):
         return clean(value).casefold() in BLANKS
     return value is None or value != value  # NaN also represents a missing number.
@@ -54,10 +56,10 @@ _DATE = re.compile(
     r"|(\d{1,2}/(0?\d|1[012])|(0?\d|1[012])/\d{1,2})/(\d\d){1,2}"
 )
 _DAMAGES = {
-    "shortened this SKU to scientific notation": re.compile(r"\d([.,]\d+)?[Ee]\+\d+"),
-    "converted this SKU to a date": _DATE,
-    "converted this SKU to a number": re.compile(r"\d{5,}\.0"),
-    "replaced this SKU with an error value": re.compile(r"#[A-Z/0]+[!?]?"),
+    Message("shortened this SKU to scientific notation"): re.compile(r"\d([.,]\d+)?[Ee]\+\d+"),
+    Message("converted this SKU to a date"): _DATE,
+    Message("converted this SKU to a number"): re.compile(r"\d{5,}\.0"),
+    Message("replaced this SKU with an error value"): re.compile(r"#[A-Z/0]+[!?]?"),
 }
 
 
@@ -65,9 +67,10 @@ def describe_damage(code: str) -> str:
     """Return advice if a spreadsheet appears to have mangled this SKU, or else an empty string."""
     for damage, pattern in _DAMAGES.items():
         if pattern.fullmatch(code):
-            return (
-                f"the spreadsheet program {damage}. Format the column as text, enter the SKUs "
-                "again, and save the file."
+            return Message(
+                "the spreadsheet program {damage}. Format the column as text, enter the SKUs "
+                "again, and save the file.",
+                damage=damage,
             )
     return ""
 
@@ -88,13 +91,17 @@ def folded(code: str) -> str:
         text = "".join(text.split())
     text = text.rstrip(".,;:") or text
     number = _ZEROS.fullmatch(text)
-    return text if number is None else number[1].lstrip("0") or "0"
+    if number is None:
+        return text
+    return number[1].lstrip("0") or "0"  # A spreadsheet turns `007` into `7` or `7.0`.
 
 
 def is_total(code: str) -> bool:
     """Return whether this SKU cell is probably the label of a totals row."""
     text = code.casefold().strip(" :=")
-    return text in TOTALS or (" " in text and text.partition(" ")[0].strip(":") in TOTALS)
+    if text in TOTALS:
+        return True
+    return " " in text and text.partition(" ")[0].strip(":") in TOTALS  # As in `Total: north`.
 
 
 # --- numbers ----------------------------------------------------------------------------------
@@ -111,6 +118,7 @@ The possessive quantifiers prevent slow backtracking on long runs of spaces.
 _PRICE = re.compile(r"[\s€$£]*+\d{1,6}(?:[.,' ]\d{3}){0,3}([.,])\d\d[\s€$£]*+")
 _GROUPED = re.compile(r"\d*|(\d{1,3}\D)+\d{3}")
 """Matches digits with valid thousands separators, as in `1 250`, `1'250` and `1,25,000`."""
+_OTHER_MARK = {".": ",", ",": "."}
 _FLOAT_PLACES = 9
 """Number of decimal places from which a number is taken for a floating-point result."""
 
@@ -128,7 +136,8 @@ class ParsedNumber(msgspec.Struct, frozen=True):
         The rounding error of floating-point arithmetic, as in 0.30000000000000004, is dropped if it
         is less than a millionth of the result's unit.
         """
-        scaled, divisor = self.digits * int(10**power), int(10**self.places)
+        scaled = self.digits * int(10**power)
+        divisor = int(10**self.places)
         nearest = (2 * scaled + divisor) // (2 * divisor)
         error = abs(scaled - nearest * divisor)
         is_noise = self.places >= _FLOAT_PLACES and error * 1_000_000 < divisor
@@ -154,23 +163,24 @@ def exact(number: float) -> str:
 
 def total_of(parts: Sequence[ParsedNumber]) -> str:
     """Return the sum of `parts`, without their unit, in the format of `exact`."""
-    return f"={sum([Decimal(part.digits).scaleb(-part.places) for part in parts], Decimal()):f}"
+    numbers = [Decimal(part.digits).scaleb(-part.places) for part in parts]
+    return f"={sum(numbers, Decimal()):f}"
 
 
 def decimal_separator_of(body: str) -> str | None:
     """Return the decimal separator: `.` or `,`, empty if there is none, or None if ambiguous."""
-    points, commas = body.count("."), body.count(",")
+    points = body.count(".")
+    commas = body.count(",")
     if points and commas:
         return "." if body.rindex(".") > body.rindex(",") else ","
     if points + commas == 0:
         return ""
-    mark, other = (".", ",") if points else (",", ".")
-    if points + commas > 1:
-        return other
+    mark = "." if points else ","
+    if points + commas > 1:  # Only a thousands separator can repeat.
+        return _OTHER_MARK[mark]
     before, _, after = body.partition(mark)
-    if len(after) != 3 or len(before) > 3 or before in ("", "0"):
-        return mark
-    return None
+    could_be_thousands = len(after) == 3 and len(before) <= 3 and before not in ("", "0")
+    return None if could_be_thousands else mark
 
 
 class NumberFormat:
@@ -178,66 +188,97 @@ class NumberFormat:
 
     def __init__(self, given: str | None) -> None:
         self.given = given
-        self._seen: set[str] = set()
-        self._elsewhere: set[str] = set()
+        self._quantity_marks: set[str] = set()
+        self._price_marks: set[str] = set()
 
     def note(self, text: str) -> None:
         """Record the decimal separator used by a cell in the quantity column."""
         found = _NUMBER.fullmatch(text.strip())
         mark = None if found is None else decimal_separator_of(found["body"])
         if mark:
-            self._seen.add(mark)
+            self._quantity_marks.add(mark)
 
     def note_prices(self, cells: Iterable[Any]) -> None:
         """Record the decimal separators of the prices that have two decimal places."""
         texts = {cell for cell in cells if type(cell) is str}
-        self._elsewhere.update([found[1] for found in map(_PRICE.fullmatch, texts) if found])
+        self._price_marks.update([found[1] for found in map(_PRICE.fullmatch, texts) if found])
 
     @property
     def decimal(self) -> str:
         """The decimal separator, or empty if it is unknown."""
-        marks = self._seen or self._elsewhere
+        marks = self._quantity_marks or self._price_marks
         return self.given or (min(marks) if len(marks) == 1 else "")
 
     def read(self, text: str) -> ParsedNumber:
         """Parse a number. Raises InvalidQuantity if it is malformed, or asks if it is ambiguous."""
         if text[:1] == "=":  # See `exact`.
-            whole, _, part = text[1:].partition(".")
-            return ParsedNumber(int(whole + part), len(part))
-        found = _NUMBER.fullmatch(text.strip())
-        if found is None or (found["sign"] == "(") != (found["after"] == ")"):
-            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
-        body, unit = found["body"], (found["unit"] or "").strip(".")
-        mark = decimal_separator_of(body)
-        if mark is None and found["exponent"]:  # A mantissa has no thousands.
-            mark = "." if "." in body else ","
-        if mark is None or self.given:
-            mark = self.decimal
-            if not mark:
-                raise _ask_for_decimal(text, body)
-        whole, _, part = body.partition(mark) if mark else (body, "", "")
-        digits = re.sub(r"\D", "", whole) + part
+            whole, _, fraction = text[1:].partition(".")
+            return ParsedNumber(int(whole + fraction), len(fraction))
+        number = _NUMBER.fullmatch(text.strip())
+        if number is None:
+            raise _not_a_number(text)
+        sign = _sign_of(number, text)
+        whole = number["body"]
+        fraction = ""
+        if mark := self._mark_in(number, text):
+            whole, _, fraction = whole.partition(mark)
+        digits = re.sub(r"\D", "", whole) + fraction
         if not digits.isdecimal() or not _GROUPED.fullmatch(whole):
-            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
-        exponent = int(found["exponent"] or 0)
-        if exponent > len(part):
+            raise _not_a_number(text)
+        places = len(fraction) - int(number["exponent"] or 0)
+        if places < 0:  # `1.2E+5` has lost its last digits.
             raise InvalidQuantity(
-                f"the spreadsheet program shortened the quantity to {text!r:.60}; widen the "
-                "column and save the file again"
+                Message(
+                    "the spreadsheet program shortened the quantity to {text!r:.60}; widen the "
+                    "column and save the file again",
+                    text=text,
+                )
             )
-        negative = found["sign"] in ("-", "−", "(") or found["after"] in ("-", "−")
-        value = -int(digits) if negative else int(digits)
-        return ParsedNumber(value, len(part) - exponent, "" if unit.casefold() in PIECES else unit)
+        unit = (number["unit"] or "").strip(".")
+        if unit.casefold() in PIECES:
+            unit = ""
+        return ParsedNumber(sign * int(digits), places, unit)
+
+    def _mark_in(self, number: re.Match[str], text: str) -> str:
+        """Return the decimal mark for one number, or "". Asks if the whole file leaves it open."""
+        if self.given:
+            return self.given
+        body = number["body"]
+        mark = decimal_separator_of(body)
+        if mark is not None:
+            return mark
+        if number["exponent"]:  # A mantissa has no thousands.
+            return "." if "." in body else ","
+        if not self.decimal:
+            raise _ask_for_decimal(text, body)
+        return self.decimal
+
+
+def _sign_of(number: re.Match[str], text: str) -> int:
+    """Return 1 or -1. Accounting programs write -2 as `(2)` or `2-`. Raises InvalidQuantity."""
+    before = number["sign"]
+    after = number["after"]
+    if (before == "(") != (after == ")"):
+        raise _not_a_number(text)
+    return -1 if before in ("-", "−", "(") or after in ("-", "−") else 1
+
+
+def _not_a_number(text: str) -> InvalidQuantity:
+    return InvalidQuantity(Message("the quantity {text!r:.60} is not a number", text=text))
 
 
 def _ask_for_decimal(text: str, body: str) -> UnclearQuantity:
-    mark, other = (".", ",") if "." in body else (",", ".")
-    cause = (
-        f"the quantity {text!r:.60} could mean {body.replace(mark, '')} or a number with three "
-        "decimal places"
+    """Return the error that offers both readings of a number such as `1,250`."""
+    mark = "." if "." in body else ","
+    cause = Message(
+        "the quantity {text!r:.60} could mean {whole} or a number with three decimal places",
+        text=text,
+        whole=body.replace(mark, ""),
     )
     answers = (
-        answer(f"read {mark!r} as a thousands separator", decimal=other),
-        answer(f"read {mark!r} as the decimal mark", decimal=mark),
+        answer(
+            Message("read {mark!r} as a thousands separator", mark=mark), decimal=_OTHER_MARK[mark]
+        ),
+        answer(Message("read {mark!r} as the decimal mark", mark=mark), decimal=mark),
     )
     return UnclearQuantity.of(Question("decimal", "", cause, answers))

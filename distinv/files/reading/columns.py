@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from attrs import Factory, define, frozen
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.words import heading_of
@@ -25,6 +26,7 @@ _MODIFIERS = {
     "stock": ("tracked", "untracked", "pack_size", "lot"),
     "orders": ("pack_size",),
 }
+"""The roles that change how the quantity is read, for each subject of a file."""
 
 
 @frozen(slots=False)
@@ -69,67 +71,100 @@ class Columns:
 
     def assign(self, role: str, *positions: int) -> None:
         """Give a role, such as `sku` or `on_hand@north`, to columns. Raises InvalidRequest."""
-        self.unused = [at for at in self.unused if at not in positions]
+        self.unused = [position for position in self.unused if position not in positions]
         if role in ("", IGNORE) or not positions:
             return
-        column, _, location = role.partition("@")
-        if column not in self.wanted.all or ("@" in role and column != self.wanted.amount):
+        name, _, location = role.partition("@")
+        has_stray_location = "@" in role and name != self.wanted.amount
+        if name not in self.wanted.all or has_stray_location:
             names = ", ".join([*self.wanted.all, IGNORE])
-            raise InvalidRequest(f"cannot map a column to {role!r:.60}; choose one of: {names}")
-        if column == "direction" and column in self.cells:  # Every such column must be read.
-            column = "status"
-        found, name = (self.by_location, location) if location else (self.cells, column)
-        found[name] = (*found.get(name, ()), *positions)
+            raise InvalidRequest(
+                Message(
+                    "cannot map a column to {role!r:.60}; choose one of: {names}",
+                    role=role,
+                    names=names,
+                )
+            )
+        if name == "direction" and name in self.cells:
+            name = "status"  # Only the first direction would be read, whereas every status is.
+        if location:
+            self.by_location[location] = self.by_location.get(location, ()) + positions
+        else:
+            self.cells[name] = self.cells.get(name, ()) + positions
 
     def choose(self, roles: Mapping[str, str]) -> Columns:
         """Assign the roles that the user gave to headings, and return these columns."""
-        for label, at in positions_of(roles, self.headings).items():
-            self.assign(roles[label], at)
+        for label, position in positions_of(roles, self.headings).items():
+            self.assign(roles[label], position)
             self.mapped.add(roles[label].partition("@")[0])
         return self
 
     @property
     def missing(self) -> list[str]:
         """The required roles that no column has."""
-        implied = self.wanted.amount if self.by_location or "subtract" in self.mapped else ""
-        return [name for name in self.wanted.needed if name not in (*self.cells, implied)]
+        present = set(self.cells)
+        if self.by_location or "subtract" in self.mapped:  # These columns give a quantity too.
+            present.add(self.wanted.amount)
+        return [role for role in self.wanted.needed if role not in present]
 
     @property
     def rest(self) -> dict[int, str]:
         """The normalized headings of the unused columns."""
-        return {at: heading_of(self.headings[at]) for at in self.unused}
+        return {position: heading_of(self.headings[position]) for position in self.unused}
 
     @property
     def is_placed(self) -> bool:
+        """Whether the columns tell the location, in their cells or in their roles."""
         return "location" in self.cells or bool(self.by_location)
 
-    def label(self, at: int) -> str:
-        return _label_of(self.headings, at)
+    def label(self, position: int) -> str:
+        """Return the name by which a layout or an option refers to this column."""
+        return _label_of(self.headings, position)
 
     def heading_for(self, role: str) -> str:
         """Return the label of the first column that has this role, or else ""."""
         return self.label(self.cells[role][0]) if role in self.cells else ""
 
 
-def _label_of(headings: Sequence[str], at: int) -> str:
-    """Return the name by which a mapping selects a column: its heading, or else `column N`."""
-    heading = headings[at].strip()
-    return heading if heading and headings.index(headings[at]) == at else f"column {at + 1}"
+def _label_of(headings: Sequence[str], position: int) -> str:
+    """Return a column's heading, or `column N` if that is empty or repeats an earlier one."""
+    heading = headings[position]
+    if heading.strip() and headings.index(heading) == position:
+        return heading.strip()
+    return f"column {position + 1}"
 
 
 def labels_of(headings: Sequence[object]) -> list[str]:
-    texts = [str(each).strip() for each in headings]
-    return [_label_of(texts, at) for at in range(len(texts))]
+    """Return the names by which a layout or an option refers to these columns."""
+    texts = [str(heading).strip() for heading in headings]
+    return [_label_of(texts, position) for position in range(len(texts))]
+
+
+def numbered_labels(width: int) -> list[str]:
+    """Return `column 1` and so on, for a file without headings."""
+    return labels_of([""] * width)
 
 
 def positions_of(labels: Collection[str], headings: Sequence[object]) -> dict[str, int]:
-    """Return the position of each label that selects a column. Exact spellings are preferred."""
-    free = {label: at for at, label in enumerate(labels_of(headings))} if labels else {}
-    found = {label: free.pop(label.strip(), -1) for label in labels}
-    similar = {heading_of(label): at for label, at in reversed(free.items())}
-    found |= {label: similar.pop(heading_of(label), -1) for label, at in found.items() if at < 0}
-    return {label: at for label, at in found.items() if at >= 0}
+    """Return the position of each label that selects a column, in the order of the labels.
+
+    Exact spellings are served first, so that `QTY` cannot take the column of `Qty`.
+    """
+    if not labels:
+        return {}
+    free = {label: position for position, label in enumerate(labels_of(headings))}
+    exact = {label: free.pop(label.strip(), None) for label in labels}
+    # The order is reversed so that the leftmost of several similar headings wins.
+    similar = {heading_of(label): position for label, position in reversed(free.items())}
+    positions = {}
+    for label, position in exact.items():
+        if position is None:
+            position = similar.pop(heading_of(label), None)
+        if position is not None:
+            positions[label] = position
+    return positions
 
 
 def ignore(label: str) -> Answer:
-    return answer("ignore the column", columns={label: ""})
+    """Return the answer that leaves a column unread."""
+    return answer(Message("ignore the column"), columns={label: ""})

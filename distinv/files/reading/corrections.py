@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping, Set
 from typing import Any
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, is_total
@@ -20,8 +21,16 @@ INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
 MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
 EMPTY = "(empty)"
 """The word with which the option `statuses` refers to an empty cell."""
-_SIGNED = " (negative)"
+SIGNED = " (negative)"
 """The suffix that limits a direction to negative lines. A positive one may be a reversal."""
+_AS_DIRECTION = {"sold": "out", "return": "in", "cancel": "skip"}
+"""The direction for each meaning that the option `statuses` offers for orders."""
+_NOT_TRACKED = Message("whose stock is not tracked")
+_SKIPPED = Message("whose direction is skipped")
+_QUANTITY = Message("the quantity")
+_DEDUCTION = Message("the deduction")
+_PACK_SIZE = Message("the pack size")
+_PACK_COUNT = Message("the number of packs")
 _DIRECTIONS_MAX = 1_000
 _WORDS_MAX = 50
 """Maximum number of unknown words to ask about."""
@@ -32,6 +41,7 @@ _NEGATIVE = re.compile(r"\s*[-−(].*|.*\d\s*[-−]\s*")
 
 
 def is_negative(value: object) -> bool:
+    """Return whether a cell is written like `-2`, `(2)` or `2-`. A lone dash is a blank."""
     return _NEGATIVE.fullmatch(str(value)[:100]) is not None and not is_blank(value)
 
 
@@ -51,29 +61,37 @@ class Corrections:
         self._guess = guess
         self.directions: dict[str, str] = {}
         """The direction in which each word has been read, or "" if it is unknown."""
-        self._amount, self._subject = wanted.amount, wanted.subject
-        self._given = {word.strip().casefold(): each for word, each in (statuses or {}).items()}
+        self._amount = wanted.amount
+        self._subject = wanted.subject
+        self._given = {
+            word.strip().casefold(): meaning for word, meaning in (statuses or {}).items()
+        }
         self._unknown: dict[tuple[str, str], None] = {}
-        """The unknown words, each with the name of its column."""
+        """The role of the column and the word, for each unknown word."""
         self._filled = {"status"}
-        """Names of the columns that have a word in some row."""
+        """The roles that have a word in some row. An entirely empty column raises no question."""
         self._has_signs = False
+        """Whether the file itself has a negative quantity."""
         self._has_negated = False
-        self._name = ""
+        """Whether a direction has made a positive quantity negative."""
+        self._product_name = ""
         self._order_locations: dict[str, Any] = {}
 
     def complete(self, values: dict[str, Any], layout: Layout) -> None:
         """Apply the layout's `sku_format` and `grouped`. Raises InvalidRequest."""
         code = str(values.get("sku", ""))
         if layout.sku_format == "brackets" and (found := _IN_BRACKETS.fullmatch(code)):
-            values["sku"], values["name"] = found[1].strip(), found[2].strip()
+            values["sku"] = found[1].strip()
+            values["name"] = found[2].strip()
         elif layout.sku_format == "bar" and "|" in code:
-            values["sku"], values["name"] = [part.strip() for part in code.split("|")[:2]]
+            sku, name, *_ = code.split("|")
+            values["sku"] = sku.strip()
+            values["name"] = name.strip()
         if not layout.grouped:
             return
-        if "sku" in values and self._name:  # Only the first variant has the product's name.
-            values.setdefault("name", self._name)
-        self._name = str(values.get("name", self._name))[:INHERITED_CHARS]
+        if "sku" in values and self._product_name:  # Only the first variant has the product's name.
+            values.setdefault("name", self._product_name)
+        self._product_name = str(values.get("name", self._product_name))[:INHERITED_CHARS]
         if self._subject == "orders" and "reference" in values:
             self._locate_order(values)
 
@@ -85,7 +103,7 @@ class Corrections:
             values.setdefault("location", first)
         elif location is not None:
             raise InvalidRequest(
-                "the first line of this order has no location; enter it in every line"
+                Message("the first line of this order has no location; enter it in every line")
             )
 
     # --- columns that modify the quantity -------------------------------------------------------
@@ -95,76 +113,108 @@ class Corrections:
 
         Return the reason why the row is ignored, or an empty string. Raises InvalidRequest.
         """
-        found = {name: values.pop(name) for name in MODIFIERS if name in values}
+        modifiers = {role: values.pop(role) for role in MODIFIERS if role in values}
         quantity = values.get(self._amount)
-        for name in ("tracked", "untracked"):
-            if name in found and not self._is_tracked(name, found[name], quantity, layout):
-                return "whose stock is not tracked"
-        if not is_blank(found.get("subtract")):
-            rest = 0 if is_blank(quantity) else _whole(quantity, "the quantity")
-            quantity = values[self._amount] = rest - abs(_whole(found["subtract"], "the deduction"))
+        for role in ("tracked", "untracked"):
+            if role in modifiers and not self._is_tracked(role, modifiers[role], quantity, layout):
+                return _NOT_TRACKED
+        if not is_blank(modifiers.get("subtract")):
+            quantity = _after_deduction(quantity, modifiers["subtract"])
         if is_blank(quantity):
             return ""
-        if not is_blank(found.get("pack_size")):
-            size = _whole(found["pack_size"], "the pack size")
-            if size < 1:
-                raise InvalidRequest(f"the pack size must be at least 1, not {size}")
-            quantity = values[self._amount] = _whole(quantity, "the number of packs") * size
+        if not is_blank(modifiers.get("pack_size")):
+            quantity = _in_pieces(quantity, modifiers["pack_size"])
+        values[self._amount] = quantity
         if self._subject == "changes" and "sku" in values and whole_of(quantity) != 0:
-            return self._direct(values, found.get("direction"))
+            return self._apply_direction(values, modifiers.get("direction"))
         return ""
 
     def fill_in(self, values: dict[str, Any]) -> bool:
         """Treat a missing JSON key like an empty cell. Return whether this added a modifier."""
-        name = "direction" if self._subject == "changes" else "tracked"
-        if name in values or (name == "tracked" and values.get("on_hand") not in (0, "0")):
+        role = "direction" if self._subject == "changes" else "tracked"
+        if role in values:
             return False
+        if role == "tracked" and values.get("on_hand") not in (0, "0"):
+            return False  # Only a 0 can be a placeholder for untracked stock.
         if EMPTY not in self._given:
-            self._unknown[name, EMPTY] = None
+            self._unknown[role, EMPTY] = None  # This asks only if other objects have the key.
             return False
-        values[name] = "" if name == "direction" else []
+        values[role] = "" if role == "direction" else []
         return True
 
-    def _direct(self, values: dict[str, Any], word: object) -> str:
-        """Give the quantity the sign of its direction. A negative quantity stays negative."""
-        if word == "" and is_total(str(values["sku"])):
-            return "with a total"
+    def _apply_direction(self, values: dict[str, Any], direction_cell: object) -> str:
+        """Give the quantity the sign of its direction and statuses. A negative one stays negative.
+
+        Return the reason why the row is ignored, or an empty string.
+        """
+        if direction_cell == "" and is_total(str(values["sku"])):
+            return Message("with a total")
         is_signed = is_negative(values[self._amount])
-        ways = [self._status(*each) for each in values.pop("status", {}).items()]
-        if word is not None:
-            self._filled.update(["direction"] if str(word).strip() else [])
-            known = self._given.get(f"{_word(word).casefold()}{_SIGNED}") if is_signed else None
-            ways.append(self._meaning("direction", word, known or self._guess(str(word))))
-            if not known and len(self.directions) < _DIRECTIONS_MAX:
-                self.directions[_word(word)] = ways[-1] or ""
         self._has_signs |= is_signed
-        if "out" in ways and not is_signed:
-            values[self._amount], self._has_negated = _negated(values[self._amount]), True
-        return "whose direction is skipped" if "skip" in ways else ""
+        statuses = values.pop("status", {})
+        meanings = [self._status(label, cell) for label, cell in statuses.items()]
+        if direction_cell is not None:
+            meanings.append(self._direction(direction_cell, is_signed=is_signed))
+        if "out" in meanings and not is_signed:
+            values[self._amount] = _negated(values[self._amount])
+            self._has_negated = True
+        return _SKIPPED if "skip" in meanings else ""
+
+    def _direction(self, cell: object, *, is_signed: bool) -> str | None:
+        """Return the meaning of a cell in the direction column, and record it for the layout."""
+        word = _word(cell)
+        if str(cell).strip():
+            self._filled.add("direction")
+        if is_signed and (when_negative := self._given.get(word.casefold() + SIGNED)):
+            return self._meaning("direction", cell, default=when_negative)
+        meaning = self._meaning("direction", cell, default=self._guess(str(cell)))
+        if len(self.directions) < _DIRECTIONS_MAX:
+            self.directions[word] = meaning or ""
+        return meaning
 
     def _status(self, label: str, cell: object) -> str | None:
-        """Return the meaning of a status. The answer for a flag holds only in its column."""
-        known = self._given.get(_word(cell).casefold()) if flag_of(cell) is None else None
-        known = "in" if is_blank(cell) else known if known in ("in", "skip") else None
-        return self._meaning("status", f"{label}: {_word(cell)}", known)
+        """Return the meaning of a movement's status, which is looked up as `heading: word`.
 
-    def _is_tracked(self, name: str, cells: list[Any], amount: Any, layout: Layout) -> bool:
+        An answer for the bare word also counts, but it cannot turn the sign. Nor does it count for
+        a yes or a no, which means something else under each heading.
+        """
+        word = _word(cell)
+        general_answer = self._given.get(word.casefold())
+        default = None
+        if is_blank(cell):
+            default = "in"
+        elif flag_of(cell) is None and general_answer in ("in", "skip"):
+            default = general_answer
+        return self._meaning("status", f"{label}: {word}", default)
+
+    def _is_tracked(self, role: str, cells: list[Any], quantity: Any, layout: Layout) -> bool:
+        """Return whether a row's stock counts, by its `tracked` or its `untracked` cells."""
         filled = [cell for cell in cells if not is_blank(cell)]
-        self._filled.update([name] if filled else [])
         if not filled:
             # An empty cell may mean "no", but that matters only if the 0 is a placeholder.
-            is_open = name == "tracked" and not layout.grouped and whole_of(amount) == 0
-            return not is_open or self._meaning(name, "", None) != "skip"
-        meanings = {name == "tracked": "in", name != "tracked": "skip", None: None}
-        return any(self._meaning(name, cell, meanings[flag_of(cell)]) != "skip" for cell in filled)
+            if role == "tracked" and not layout.grouped and whole_of(quantity) == 0:
+                return self._meaning(role, "", default=None) != "skip"
+            return True
+        self._filled.add(role)
+        flag_if_tracked = role == "tracked"
+        for cell in filled:
+            flag = flag_of(cell)
+            default = None
+            if flag is not None:
+                default = "in" if flag == flag_if_tracked else "skip"
+            if self._meaning(role, cell, default) != "skip":
+                return True
+        return False
 
-    def _meaning(self, column: str, cell: object, known: str | None) -> str | None:
+    def _meaning(self, role: str, cell: object, default: str | None) -> str | None:
         """Return `in`, `out` or `skip` for a word, or record it as unknown and return None."""
         word = _word(cell)
-        given = self._given.get(word.casefold(), known)
-        if given is None and len(self._unknown) < _WORDS_MAX:
-            self._unknown[column, word] = None
-        return {"sold": "out", "return": "in", "cancel": "skip"}.get(given or "", given)
+        meaning = self._given.get(word.casefold(), default)
+        if meaning is not None:
+            return _AS_DIRECTION.get(meaning, meaning)
+        if len(self._unknown) < _WORDS_MAX:
+            self._unknown[role, word] = None
+        return None
 
     def questions(self, heading_for: Callable[[str], str], mapped: Set[str]) -> list[Question]:
         """Ask about the unknown words. `mapped` holds the roles that the user chose."""
@@ -172,40 +222,90 @@ class Corrections:
         if self._has_signs and "direction" in self._filled and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
-            found = self.directions.items()
-            self.directions = {at + _SIGNED * (way == "out"): way or "in" for at, way in found}
+            self.directions = _for_signed_file(self.directions)
             if self._has_negated:
-                label = heading_for("direction")
-                text = (
-                    f"some quantities are negative, but column {label!r:.60} marks positive ones "
-                    "as outgoing"
-                )
-                way = answer("subtract those too", columns={label: "direction"})
-                questions.append(Question("column", label, text, (way, ignore(label))))
-        for column, word in sorted(self._unknown):
-            if column not in self._filled:
-                continue
-            if self._subject == "changes":
-                doubt = "adds to the stock or takes from it"
-                ways = {"in": "add these lines", "out": "subtract them", "skip": "skip them"}
-            else:
-                doubt = "means that the item's stock is tracked"
-                ways = {"in": "import these lines", "skip": "skip them"}
-            heading = word.partition(": ")[0] if column == "status" else heading_for(column)
-            text = f"cannot tell whether {word!r:.60} in column {heading!r:.60} {doubt}"
-            answers = [answer(label, statuses={word: each}) for each, label in ways.items()]
-            questions.append(Question("status", word, text, (*answers, ignore(heading))))
+                questions.append(_ask_about_mixed_signs(heading_for("direction")))
+        for role, word in sorted(self._unknown):
+            if role in self._filled:
+                label = word.partition(": ")[0] if role == "status" else heading_for(role)
+                questions.append(self._ask_about_word(word, label))
         return questions
+
+    def _ask_about_word(self, word: str, label: str) -> Question:
+        """Return the question about an unknown direction, status or tracking flag."""
+        if self._subject == "changes":
+            text = Message(
+                "cannot tell whether {word!r:.60} in column {label!r:.60} adds to the stock or "
+                "takes from it",
+                word=word,
+                label=label,
+            )
+            answers = [
+                answer(Message("add these lines"), statuses={word: "in"}),
+                answer(Message("subtract them"), statuses={word: "out"}),
+            ]
+        else:
+            text = Message(
+                "cannot tell whether {word!r:.60} in column {label!r:.60} means that the item's "
+                "stock is tracked",
+                word=word,
+                label=label,
+            )
+            answers = [answer(Message("import these lines"), statuses={word: "in"})]
+        skip = answer(Message("skip them"), statuses={word: "skip"})
+        return Question("status", word, text, (*answers, skip, ignore(label)))
+
+
+def _for_signed_file(directions: Mapping[str, str]) -> dict[str, str]:
+    """Return meanings by which a layout leaves the signs of later files as they are.
+
+    An outgoing word is limited to negative lines, so that a positive one raises a question.
+    """
+    meanings = {}
+    for word, direction in directions.items():
+        if direction == "out":
+            meanings[word + SIGNED] = direction
+        else:
+            meanings[word] = direction or "in"
+    return meanings
+
+
+def _ask_about_mixed_signs(label: str) -> Question:
+    """Ask about a positive outgoing line among negative ones, because it may be a reversal."""
+    text = Message(
+        "some quantities are negative, but column {label!r:.60} marks positive ones as outgoing",
+        label=label,
+    )
+    subtract = answer(Message("subtract those too"), columns={label: "direction"})
+    return Question("column", label, text, (subtract, ignore(label)))
 
 
 def _word(cell: object) -> str:
+    """Return the word by which questions and the option `statuses` refer to a cell."""
     return str(cell).strip()[:100] or EMPTY
 
 
-def _whole(value: object, what: str) -> int:
+def _after_deduction(quantity: object, deduction: object) -> int:
+    """Subtract a cell such as the damaged units, which files write with either sign."""
+    gross = 0 if is_blank(quantity) else _whole(quantity, _QUANTITY)
+    return gross - abs(_whole(deduction, _DEDUCTION))
+
+
+def _in_pieces(packs: object, pack_size: object) -> int:
+    """Convert a number of packs to pieces. Raises InvalidRequest."""
+    size = _whole(pack_size, _PACK_SIZE)
+    if size < 1:
+        raise InvalidRequest(Message("the pack size must be at least 1, not {size}", size=size))
+    return _whole(packs, _PACK_COUNT) * size
+
+
+def _whole(value: object, what: Message) -> int:
+    """Return a cell for a calculation. It must be whole, as the decimal mark is not yet known."""
     number = whole_of(value)
     if number is None:
-        raise InvalidRequest(f"{what} must be a whole number, not {value!r:.60}")
+        raise InvalidRequest(
+            Message("{what} must be a whole number, not {value!r:.60}", what=what, value=value)
+        )
     return number
 
 

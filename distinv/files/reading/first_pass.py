@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import asdict, replace
 
+from distinv._util.messages import Message, join_messages, term, text_of
 from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.item_details import ItemDetails
@@ -13,14 +14,21 @@ from distinv.files.checking.preview import Key, key_of
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total, total_of
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
+from distinv.files.reading.row_reader import Lot, Row
 from distinv.files.reading.spool import Spool
-from distinv.files.reading.table import Row, Table
+from distinv.files.reading.table import Table
 from distinv.files.words import FRACTIONAL_UNITS, PIECES
 from distinv.layout import IGNORE
 from distinv.model import Question
 
 PAUSE_ROWS = 5_000
 """Number of lines to read before pausing to report progress and let other tasks run."""
+
+# These texts can apply to every line, so they are built only once.
+_NO_SKU = Message("without a SKU")
+_ADDED_UP = Message("lines with the same SKU and location were added up")
+_DATED_COUNTS = Message("the reported changes leave out counts that have an occurred_at")
+_TIME_IGNORED = Message("occurred_at was ignored in lines whose reason is not 'count'")
 
 
 class FirstPass:
@@ -60,29 +68,42 @@ class FirstPass:
 
     def run(self) -> Iterator[None]:
         """Read the file, yielding periodically. Raises InvalidRequest if it is not a table."""
-        last = 0
+        last_line = 0
         for row in self._rows():
-            if row.line != last:
+            if row.line != last_line:  # A line can have a row for each of several locations.
                 self.lines += 1
-                last = row.line
+                last_line = row.line
                 if self.lines % PAUSE_ROWS == 0:
                     yield
             if self.skus and (sku := self.skus.get(str(row.values.get("sku", "")))):
                 row.values["sku"] = sku
             self._take(row)
+        if self._adds_up:
+            self._add_up_levels()
+        self._merge_repeated_items()
+        self._spool.flush()
+        self._note_missing_signs()
+
+    def _add_up_levels(self) -> None:
+        """Store the sum for each level, now that all of its lines are known."""
         for rows in self._levels.values():
             self._add_up(rows)
         self._levels.clear()
-        self._merge_repeated_items()
-        self._spool.flush()
-        for (sku, location), line in self.invalid if self._adds_up else ():
-            if first := self.named.get(location, {}).get(sku):
-                self.tally.merge(first, line)  # A sum is not booked without its invalid lines.
-        signs = (row.quantity < 0 or row.written for row in self._spool)
-        if self.kind.name == "adjust" and not self.table.is_plain and not any(signs):
-            self.notes["all quantities are positive, so the import only adds stock"] = None
+        for (sku, location), invalid_line in self.invalid:
+            first_line = self.named.get(location, {}).get(sku)
+            if first_line:  # A sum is not booked without its invalid lines.
+                self.tally.merge(first_line, invalid_line)
+
+    def _note_missing_signs(self) -> None:
+        """Warn if another program's adjustments only add, since it may write losses unsigned."""
+        if self.kind.name != "adjust" or self.table.is_plain:
+            return
+        may_subtract = any(row.quantity < 0 or row.written for row in self._spool)
+        if not may_subtract:
+            self.notes[Message("all quantities are positive, so the import only adds stock")] = None
 
     def _rows(self) -> Iterator[Row]:
+        """Yield the table's rows. If it asks a question, add those about single lines."""
         try:
             yield from self.table.rows()
         except AnswerNeeded as error:
@@ -94,28 +115,42 @@ class FirstPass:
             raise asking(*questions) from None
 
     def _take(self, row: Row) -> None:
-        if (each := self._read_row(row)) is None:
+        """Parse a row, and store it or hold it back to be added up."""
+        parsed = self._read_row(row)
+        if parsed is None:
             return
-        self.details.note(row, each)
-        self.last_sku = each.sku
-        if not self._adds_up:
-            self._add(each, 0)
-            return
-        rows = self._levels.setdefault(key_of(each), [])
-        if rows:
-            self.tally.merge(rows[0].line, each.line)
-            self.notes["lines with the same SKU and location were added up"] = None
-        if rows and not (each.written or rows[-1].written) and each.unit == rows[-1].unit:
-            rows[-1] = replace(rows[-1], quantity=rows[-1].quantity + each.quantity)
+        self.details.note(row, parsed)
+        self.last_sku = parsed.sku
+        if self._adds_up:
+            self._hold_for_sum(parsed)
         else:
-            rows.append(each)
+            self._add(parsed, 0)
+
+    def _hold_for_sum(self, row: ImportRow) -> None:
+        """Keep a row with the others of its level.
+
+        Integers are added at once, to save memory. Other numbers must wait until the whole file has
+        shown its decimal mark.
+        """
+        held = self._levels.setdefault(key_of(row), [])
+        if not held:
+            held.append(row)
+            return
+        self.tally.merge(held[0].line, row.line)
+        self.notes[_ADDED_UP] = None
+        last = held[-1]
+        if row.written or last.written or row.unit != last.unit:
+            held.append(row)
+        else:
+            held[-1] = replace(last, quantity=last.quantity + row.quantity)
 
     def _read_row(self, row: Row) -> ImportRow | None:
+        """Return the parsed row, or None after recording why it is ignored or rejected."""
         try:
             parsed = self._parse(row)
         except NothingToDo as nothing:
             if row.line != self._last_active_line:
-                self.tally.ignore(row.line, str(nothing))
+                self.tally.ignore(row.line, text_of(nothing))
         except InvalidRequest as error:
             self._reject(row, error)
         else:
@@ -126,49 +161,70 @@ class FirstPass:
         return None
 
     def _parse(self, row: Row) -> ImportRow:
+        """Parse and check a row. Raises NothingToDo or InvalidRequest."""
         if row.problem:
             raise InvalidRequest(row.problem)
         if row.skip:
             raise NothingToDo(row.skip)
         if self._skips_no_code and "sku" not in row.values:
-            raise NothingToDo("without a SKU")
+            raise NothingToDo(_NO_SKU)
         if self.kind.name == "set" and "occurred_at" in row.values:
-            if row.values.get("reason") == "count":
-                self.notes["the reported changes leave out counts that have an occurred_at"] = None
-            else:
-                self.notes["occurred_at was ignored in lines whose reason is not 'count'"] = None
-                del row.values["occurred_at"]
-        each = self.kind.read(row)
-        if "lot" in row.values and self.kind.name == "set" and not is_total(each.sku):
+            self._keep_time_only_for_count(row)
+        parsed = self.kind.read(row)
+        if "lot" in row.values and self.kind.name == "set" and not is_total(parsed.sku):
             self._adds_up = True  # The keys of a JSON file are not known in advance.
-            if self.table.layout.repeated_lines != "add" and not self.table.has_scans:
-                self._check_lot(each, *row.values["lot"])
+            self._check_lot(parsed, row.values["lot"])
         if self._adds_up or self.kind.count:
-            at = each.about.occurred_at_us
-            if self._times.setdefault(key_of(each), at) != at:
-                raise InvalidRequest(
-                    f"{each.sku!r} already appears with another occurred_at; give its lines the "
-                    "same time to add them up, or keep only the latest count"
-                )
-        if each.written:
-            self.table.number_format.note(each.written)
+            self._check_same_time(parsed)
+        if parsed.written:  # The quantity is checked once the decimal mark is known.
+            self.table.number_format.note(parsed.written)
         else:
-            self.kind.check(each.quantity)
-        return each
+            self.kind.check(parsed.quantity)
+        return parsed
 
-    def _check_lot(self, row: ImportRow, lot: str, ignored: str) -> None:
+    def _keep_time_only_for_count(self, row: Row) -> None:
+        """Drop the time of a `set` row, with a note, because only a count can be back-dated."""
+        if row.values.get("reason") == "count":
+            self.notes[_DATED_COUNTS] = None
+        else:
+            self.notes[_TIME_IGNORED] = None
+            del row.values["occurred_at"]
+
+    def _check_same_time(self, row: ImportRow) -> None:
+        """Reject a second time for one level, because a recount must not be added to a count."""
+        time_us = row.about.occurred_at_us
+        first_time_us = self._times.setdefault(key_of(row), time_us)
+        if time_us != first_time_us:
+            raise InvalidRequest(
+                Message(
+                    "{sku!r} already appears with another occurred_at; give its lines the "
+                    "same time to add them up, or keep only the latest count",
+                    sku=row.sku,
+                )
+            )
+
+    def _check_lot(self, row: ImportRow, lot: Lot) -> None:
         """Ask if the lines of one lot differ in an ignored column, which may hold the day."""
-        first, expected = self._lots.setdefault((key_of(row), lot), (row.line, ignored))
-        if ignored != expected:
-            raise asking(self._repeat(f"line {first} has the same lot or bin of {row.sku!r}"))
+        if self.table.layout.repeated_lines == "add" or self.table.has_scans:
+            return
+        lot_key = key_of(row), lot.name
+        first_line, first_cells = self._lots.setdefault(lot_key, (row.line, lot.ignored_cells))
+        if lot.ignored_cells != first_cells:
+            cause = Message(
+                "line {line} has the same lot or bin of {sku!r}", line=first_line, sku=row.sku
+            )
+            raise asking(self._ask_about_repeat(cause))
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
+        """Reject a line, and remember its level so that no incomplete sum is booked there."""
         self.tally.reject_for(row.line, error)
         if self._adds_up or self.kind.count:
+            sku = str(row.values.get("sku", ""))
             location = str(row.values.get("location", "")) or self.kind.location
-            self.invalid.append(((str(row.values.get("sku", "")), location), row.line))
+            self.invalid.append(((sku, location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
-            self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))
+            text = Message("line {line}: {cause}", line=row.line, cause=text_of(error))
+            self._unreadable.append(Question("line", "", text))
 
     def _add_up(self, rows: Sequence[ImportRow]) -> None:
         """Merge several lines for one level, such as repeated scans or lots, into one row."""
@@ -182,59 +238,93 @@ class FirstPass:
             self._add(row, 0)
 
     def _sum_of(self, rows: Sequence[ImportRow]) -> ImportRow:
+        """Return the first row with the total of all. Raises InvalidQuantity if units differ."""
         parts = [self.table.number_format.read(row.written or str(row.quantity)) for row in rows]
-        stated = {part.unit or row.unit for part, row in zip(parts, rows, strict=True)}
-        if len({"" if unit.casefold() in PIECES else unit.casefold() for unit in stated}) > 1:
-            units = " and ".join(map(repr, sorted(stated)))
+        spellings = {part.unit or row.unit for part, row in zip(parts, rows, strict=True)}
+        units = {"" if unit.casefold() in PIECES else unit.casefold() for unit in spellings}
+        if len(units) > 1:
             raise InvalidQuantity(
-                f"cannot add up quantities in different units ({units:.60}); use the same unit in "
-                "every line for this item"
+                Message(
+                    "cannot add up quantities in different units ({units:.60}); use the same unit "
+                    "in every line for this item",
+                    units=join_messages(Message(" and "), map(repr, sorted(spellings))),
+                )
             )
-        return replace(rows[0], written=total_of(parts), unit=max(stated))
+        unit = max(spellings)  # All mean the same, and this prefers a stated unit to none.
+        return replace(rows[0], written=total_of(parts), unit=unit)
 
     def _add(self, row: ImportRow, part: int) -> None:
-        first = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
+        """Store a row in a `part` of the spool, unless it would overwrite an earlier line."""
+        first_line = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
         item = row.item
         if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:
-            self.notes[
-                f"items measured in {item.unit} allow only whole numbers; add a 'scale' column "
-                "to allow decimals"
-            ] = None
-        if first == row.line or self.kind.name not in ("items", "set") or is_total(row.sku):
+            note = Message(
+                "items measured in {unit} allow only whole numbers; add a 'scale' column "
+                "to allow decimals",
+                unit=item.unit,
+            )
+            self.notes[note] = None
+        overwrites = first_line != row.line and self.kind.name in ("items", "set")
+        if not overwrites or is_total(row.sku):
             self._spool.add(row, part)
         elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)
         else:
-            for line, cause in (
-                (row.line, f"{row.sku!r} already appears in line {first}"),
-                (first, f"{row.sku!r} appears again in line {row.line}"),
-            ):
-                self.tally.reject(line, InvalidRequest.code, self._repeat(cause))
+            self._reject_both(first_line, row)
 
-    def _repeat(self, cause: str) -> Question:
-        """Ask about two lines for one level. No answer drops either of them."""
-        answers = [answer("add up such lines", repeated_lines="add")]
-        is_placed = self.table.heading_for("location") or self.table.columns.by_location
-        for label in [at for at, role in self.table.unconfirmed.items() if role == IGNORE][:3]:
-            for role in ("variant",) if is_placed else ("location", "variant"):
-                answers.append(answer(f"read {label!r:.60} as the {role}", columns={label: role}))
-        text = f"{cause}; the lines may be parts of its stock, or its stock at different times"
+    def _reject_both(self, first_line: int, row: ImportRow) -> None:
+        """Reject two lines that set the same level, because either could be the wrong one."""
+        cause = Message("{sku!r} already appears in line {line}", sku=row.sku, line=first_line)
+        self.tally.reject(row.line, InvalidRequest.code, self._ask_about_repeat(cause))
+        cause = Message("{sku!r} appears again in line {line}", sku=row.sku, line=row.line)
+        self.tally.reject(first_line, InvalidRequest.code, self._ask_about_repeat(cause))
+
+    def _ask_about_repeat(self, cause: str) -> Question:
+        """Ask whether to add up two lines for one level, or tell them apart by another column."""
+        table = self.table
+        is_placed = table.heading_for("location") or table.columns.by_location
+        roles = ("variant",) if is_placed else ("location", "variant")
+        ignored = [label for label, role in table.unconfirmed.items() if role == IGNORE]
+        answers = [answer(Message("add up such lines"), repeated_lines="add")]
+        for label in ignored[:3]:
+            for role in roles:
+                action = Message("read {label!r:.60} as the {role}", label=label, role=term(role))
+                answers.append(answer(action, columns={label: role}))
+        text = Message(
+            "{cause}; the lines may be parts of its stock, or its stock at different times",
+            cause=cause,
+        )
         return Question("repeated_level", "", text, tuple(answers))
 
     def _merge_repeated_items(self) -> None:
-        """Merge the lines of an item, such as one per location, unless they contradict."""
-        for first in self._spool if self._repeats else ():
+        """Merge the lines of an item, such as one per location, into its first line."""
+        if not self._repeats:
+            return
+        for first in self._spool:
+            merged = first
             for row in self._repeats.pop(first.sku, ()):
-                assert first.item is not None
-                assert row.item is not None
-                known, fields = asdict(first.item), asdict(row.item)
-                new = {name: at for name, at in fields.items() if at not in (None, known[name])}
-                if others := [name for name in new if known[name] is not None]:
-                    cause = f"{row.sku!r} already appears with another value for {others[0]}"
-                    self.tally.reject(row.line, InvalidRequest.code, f"{cause}; correct one line")
-                    continue
-                self.tally.merge(first.line, row.line)
-                self.notes["lines with the same SKU were merged"] = None
-                if new:
-                    first = replace(first, item=replace(first.item, **new))
-                    self._spool.replaced[first.line] = first
+                merged = self._merge_item(merged, row)
+            if merged != first:
+                self._spool.replaced[first.line] = merged
+
+    def _merge_item(self, first: ImportRow, row: ImportRow) -> ImportRow:
+        """Return `first` with the fields that `row` adds. Reject `row` if the two contradict."""
+        assert first.item is not None
+        assert row.item is not None
+        known = asdict(first.item)
+        added = {}
+        for name, value in asdict(row.item).items():
+            if value is None or value == known[name]:
+                continue
+            if known[name] is not None:
+                cause = Message(
+                    "{sku!r} already appears with another value for {role}; correct one line",
+                    sku=row.sku,
+                    role=term(name),
+                )
+                self.tally.reject(row.line, InvalidRequest.code, cause)
+                return first
+            added[name] = value
+        self.tally.merge(first.line, row.line)
+        self.notes[Message("lines with the same SKU were merged")] = None
+        return replace(first, item=replace(first.item, **added))

@@ -14,6 +14,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from attrs import frozen
 
+from distinv._util.messages import Message, term, text_of
 from distinv._util.times import UnclearTime, parse_time
 from distinv.api import calls
 from distinv.api.arguments import time_us_of, with_defaults
@@ -22,7 +23,7 @@ from distinv.files.parsing.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import exact, is_blank
 from distinv.files.reading.columns import Wanted
-from distinv.files.reading.table import Row
+from distinv.files.reading.row_reader import Row
 from distinv.files.words import flag_of
 from distinv.inventory.protocol import commands, rules
 from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
@@ -36,6 +37,8 @@ _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
 _SHORTENED = re.compile(r"[0-9][.,][0-9]+E\+[0-9]+")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _ABOUT = ("reason", "reference", "note")
+_NO_QUANTITY = Message("without a quantity")
+_ZERO_QUANTITY = Message("with a quantity of 0")
 _METADATA = frozenset((*_ABOUT, "occurred_at"))
 
 
@@ -91,26 +94,44 @@ def amount_of(value: Any, column: str) -> tuple[int, str]:
         return int(digits), ""
     if type(value) is str and value.startswith("="):  # Only `exact` may produce this prefix.
         raise InvalidQuantity(
-            f"{column} is a formula ({value!r:.60}), and formulas are not evaluated; enter the "
-            "result instead"
+            Message(
+                "{column} is a formula ({value!r:.60}), and formulas are not evaluated; enter the "
+                "result instead",
+                column=term(column),
+                value=value,
+            )
         )
     if type(value) is str and _is_unicode(value):
         return 0, value
     if type(value) is float and abs(value) < 1e15:
         return 0, exact(value)
-    raise InvalidQuantity(f"{column} must be a number, not {value!r:.60}")
+    raise InvalidQuantity(
+        Message("{column} must be a number, not {value!r:.60}", column=term(column), value=value)
+    )
 
 
 def _text(row: Row, column: str) -> str | None:
+    """Return a cell as text, or None if it is empty. Raises InvalidRequest.
+
+    Numbers are accepted, except for a float as a SKU, whose original spelling is lost.
+    """
     value = row.values.get(column)
     if value is None or (isinstance(value, str) and _is_unicode(value)):
         return value
     if isinstance(value, str):
-        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}")
+        raise InvalidRequest(
+            Message(
+                "{column} is not valid Unicode: {value!r:.60}", column=term(column), value=value
+            )
+        )
     if type(value) is int or (column != "sku" and type(value) is float):
         return str(value)
     raise InvalidRequest(
-        f"{column} must be text, not {value!r:.60}; in a spreadsheet, format the column as text"
+        Message(
+            "{column} must be text, not {value!r:.60}; in a spreadsheet, format the column as text",
+            column=term(column),
+            value=value,
+        )
     )
 
 
@@ -120,17 +141,26 @@ def _is_unicode(text: str) -> bool:
 
 
 def _sku(row: Row) -> str:
+    """Return the SKU, which every row needs. Raises InvalidRequest."""
     sku = _text(row, "sku")
     if not sku:
-        raise InvalidRequest("the SKU is missing; enter it or delete the line")
+        raise InvalidRequest(Message("the SKU is missing; enter it or delete the line"))
     return sku
 
 
 def _bool(row: Row, column: str) -> bool | None:
+    """Return a yes or a no, or None for an empty cell. Raises InvalidRequest."""
     value = row.values.get(column)
-    if (flag := flag_of(value)) is not None or value is None:
+    if value is None:
+        return None
+    flag = flag_of(value)
+    if flag is not None:
         return flag
-    raise InvalidRequest(f"{column} must be true or false, not {value!r:.60}")
+    raise InvalidRequest(
+        Message(
+            "{column} must be true or false, not {value!r:.60}", column=term(column), value=value
+        )
+    )
 
 
 def _time(row: Row, column: str) -> datetime:
@@ -140,50 +170,73 @@ def _time(row: Row, column: str) -> datetime:
     try:
         return parse_time(text).astimezone(UTC)
     except UnclearTime as error:
-        raise InvalidRequest(f"{column}: {error}") from None
+        raise InvalidRequest(
+            Message("{column}: {cause}", column=term(column), cause=text_of(error))
+        ) from None
     except (ValueError, OverflowError):
         raise InvalidRequest(
-            f"{column} must be a date and time such as '2026-03-01 14:30+01:00', not {text!r:.60}"
+            Message(
+                "{column} must be a date and time such as '2026-03-01 14:30+01:00', not "
+                "{text!r:.60}",
+                column=term(column),
+                text=text,
+            )
         ) from None
 
 
 def _scale(row: Row) -> int | None:
-    if (value := row.values.get("scale")) is None or _WHOLE.fullmatch(str(value)):
-        return None if value is None else int(value)
-    raise InvalidQuantity(f"scale must be a whole number, not {value!r:.60}")
+    """Return an item's number of decimal places, or None for an empty cell."""
+    value = row.values.get("scale")
+    if value is None:
+        return None
+    if _WHOLE.fullmatch(str(value)):
+        return int(value)
+    raise InvalidQuantity(Message("scale must be a whole number, not {value!r:.60}", value=value))
 
 
 def _attributes(row: Row) -> Any:
+    """Return an item's attributes. A JSON file has them parsed, and other files as JSON text."""
     value = row.values.get("attributes")
     if not isinstance(value, str):
         return value
     try:
         return json.loads(value)
     except (ValueError, RecursionError):
-        raise InvalidRequest(f"attributes must be a JSON object, not {value!r:.60}") from None
+        raise InvalidRequest(
+            Message("attributes must be a JSON object, not {value!r:.60}", value=value)
+        ) from None
 
 
 # --- rows -------------------------------------------------------------------------------------
 
 
 def _about(row: Row) -> Metadata:
+    """Return the reason, reference, note and time of a row. Raises InvalidRequest."""
     values = row.values
     if _METADATA.isdisjoint(values):
         return NO_METADATA
-    reason, reference, note = [(name in values and _text(row, name)) or "" for name in _ABOUT]
-    has_time = "occurred_at" in values and not is_blank(values["occurred_at"])
-    at = time_us_of(_time(row, "occurred_at")) if has_time else None
+    reason = _text(row, "reason") or ""
+    reference = _text(row, "reference") or ""
+    note = _text(row, "note") or ""
+    occurred_at_us = None
+    if "occurred_at" in values and not is_blank(values["occurred_at"]):
+        occurred_at_us = time_us_of(_time(row, "occurred_at"))
+    # Different orders would share a reference that was rounded to `1.2E+11`.
     if "E+" in reference and _SHORTENED.fullmatch(reference):
         raise InvalidRequest(
-            f"the spreadsheet program has shortened the reference to {reference!r:.60}; format "
-            "the column as text, and enter the references again"
+            Message(
+                "the spreadsheet program has shortened the reference to {reference!r:.60}; format "
+                "the column as text, and enter the references again",
+                reference=reference,
+            )
         )
-    about = Metadata(reason, reference, note, at)
+    about = Metadata(reason, reference, note, occurred_at_us)
     commands.check_metadata(about)
     return about
 
 
 def _read_item(row: Row) -> ImportRow:
+    """Parse a row of an `items` file, with the same validation as a call of `put_item`."""
     sku = _sku(row)
     call = calls.put_item(
         sku,
@@ -206,6 +259,7 @@ _Build: TypeAlias = Callable[[tuple[LineRow, ...], str, Metadata], Operation]
 
 
 def _with_defaults(about: Metadata, common: Metadata) -> Metadata:
+    """Complete a row's metadata with that of the import. Most rows have none of their own."""
     return common if about == NO_METADATA else with_defaults(about, common)
 
 
@@ -224,17 +278,23 @@ def _merged(build: _Build, rows: Sequence[ImportRow], common: Metadata) -> list[
 
 
 def _purchase(lines: tuple[LineRow, ...], location: str, about: Metadata) -> Operation:
+    """Build the sale of an order's lines, with the reason `sold` unless the file gives one."""
     if not about.reason:
         about = msgspec.structs.replace(about, reason="sold")
     return commands.Ship(lines, location, about)
 
 
 def _items(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    items = [(row.item, (row,)) for row in rows if row.item is not None]
-    return [(msgspec.structs.replace(item, about=common), row) for item, row in items]
+    """Return the operation that each row of items already holds, with the import's metadata."""
+    ops: list[Op] = []
+    for row in rows:
+        if row.item is not None:
+            ops.append((msgspec.structs.replace(row.item, about=common), (row,)))
+    return ops
 
 
 def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
+    """Build one operation for each row, which overwrites the level whatever it holds."""
     ops: list[Op] = []
     for row in rows:
         about = _with_defaults(row.about, common)
@@ -253,7 +313,8 @@ def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op
     by_time = sorted(rows, key=lambda row: row.about.occurred_at_us or 0)
     for about, group in groupby(by_time, attrgetter("about")):
         counted: dict[str, int] = {}
-        for row in (group_rows := list(group)):
+        group_rows = list(group)
+        for row in group_rows:
             counted[row.sku] = counted.get(row.sku, 0) + row.quantity
         lines = tuple([LineRow(sku, quantity) for sku, quantity in counted.items()])
         ops.append((commands.RecordCount(count, lines, _with_defaults(about, common)), group_rows))
@@ -279,26 +340,40 @@ class FileKind:
         """Parse a row. Raises NothingToDo or InvalidRequest."""
         if self.name == "items":
             return _read_item(row)
-        values, column = row.values, self.wanted.amount
+        values = row.values
+        column = self.wanted.amount
         cell = values.get(column)
         # Most quantities are a few digits, which need no pattern.
         is_simple = type(cell) is str and cell.isdecimal() and cell.isascii() and len(cell) < 19
         if not is_simple and is_blank(cell):
             if self.name == "orders":
-                raise InvalidRequest(f"{column} is missing; enter a number or delete the line")
-            raise NothingToDo("without a quantity")
+                raise InvalidRequest(
+                    Message(
+                        "{column} is missing; enter a number or delete the line",
+                        column=term(column),
+                    )
+                )
+            raise NothingToDo(_NO_QUANTITY)
         sku = _sku(row)
-        quantity, written = (int(values[column]), "") if is_simple else amount_of(cell, column)
-        location = ("location" in values and _text(row, "location")) or self.location
+        if is_simple:
+            quantity = int(values[column])
+            written = ""
+        else:
+            quantity, written = amount_of(cell, column)
+        location = _text(row, "location") or self.location
         rules.check_sku(sku)
         if location != self.location:
             if self.count is not None:
                 raise InvalidRequest(
-                    f"this line is for location {location!r:.60}, but the stocktake covers only "
-                    f"{self.location!r}; correct the location or delete the line"
+                    Message(
+                        "this line is for location {location!r:.60}, but the stocktake covers only "
+                        "{covered!r}; correct the location or delete the line",
+                        location=location,
+                        covered=self.location,
+                    )
                 )
             rules.check_location(location)
-        unit = ("unit" in values and _text(row, "unit")) or ""
+        unit = _text(row, "unit") or ""
         return ImportRow(row.line, sku, location, quantity, written, unit, _about(row))
 
     def check(self, quantity: int) -> None:
@@ -306,18 +381,23 @@ class FileKind:
         if self.wanted.subject == "stock":
             if quantity < 0:
                 raise InvalidQuantity(
-                    f"the on-hand quantity cannot be negative ({quantity}). Some systems use "
-                    "negative stock for backorders; recount the item or enter 0."
+                    Message(
+                        "the on-hand quantity cannot be negative ({quantity}). Some systems use "
+                        "negative stock for backorders; recount the item or enter 0.",
+                        quantity=quantity,
+                    )
                 )
             rules.check_level(quantity)
         elif quantity == 0:
-            raise NothingToDo("with a quantity of 0")
+            raise NothingToDo(_ZERO_QUANTITY)
         elif self.name == "adjust":
             rules.check_delta(quantity)
         elif self.name == "receive" and quantity < 0:
-            text = f"a received quantity cannot be negative ({quantity})"
-            way = answer("import the file as adjustments, which may be negative", kind="adjust")
-            raise UnclearQuantity.of(Question("kind", "negative", text, (way,)))
+            text = Message("a received quantity cannot be negative ({quantity})", quantity=quantity)
+            adjust = answer(
+                Message("import the file as adjustments, which may be negative"), kind="adjust"
+            )
+            raise UnclearQuantity.of(Question("kind", "negative", text, (adjust,)))
         else:
             rules.check_quantity(abs(quantity))  # A return is negative.
 
@@ -343,7 +423,9 @@ def kind_of(name: str, count: Count | None) -> FileKind:
     """Return the kind of import called `name`, or raise InvalidRequest."""
     if (name == "count") != (count is not None):
         raise InvalidRequest(
-            "an import of counts requires a stocktake, and no other kind of import accepts one"
+            Message(
+                "an import of counts requires a stocktake, and no other kind of import accepts one"
+            )
         )
     if count is not None:
         ops = partial(_counted, count.id)
@@ -352,4 +434,6 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         if kind.name == name:
             return kind
     names = ", ".join([kind.name for kind in FILE_KINDS])
-    raise InvalidRequest(f"kind must be {names} or count, not {name!r:.60}")
+    raise InvalidRequest(
+        Message("kind must be {names} or count, not {name!r:.60}", names=names, name=name)
+    )

@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice, pairwise, takewhile
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 from attrs import evolve
 
+from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import (
@@ -27,40 +28,16 @@ from distinv.files.parsing.json_cells import json_rows
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
-from distinv.files.reading.columns import SEVERAL, Columns, Wanted, ignore, labels_of, positions_of
-from distinv.files.reading.table import INHERITED, ReadingOptions, RowReader, Table, with_answers
+from distinv.files.reading.columns import Columns, Wanted, ignore, labels_of, positions_of
+from distinv.files.reading.options import check_options as check_options
+from distinv.files.reading.options import overridden as overridden
+from distinv.files.reading.table import INHERITED, ReadingOptions, RowReader, Table
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
-from distinv.model import Question, StatusMeaning
+from distinv.model import Question
 
-_CHOICES = {
-    "format": ("csv", "json", "jsonl", "xlsx"),
-    "changed_orders": ("update", "add", "skip"),
-    "archived_orders": ("new", "skip"),
-    "unmatched_returns": ("receive", "skip"),
-    "repeated_lines": ("once", "add"),
-    "after_undo": ("rest", "all"),
-}
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
-
-
-def check_options(options: ReadingOptions) -> None:
-    """Raise InvalidRequest if an option has an invalid value."""
-    for name, choices in _CHOICES.items():
-        if (value := getattr(options, name)) not in (None, *choices):
-            raise InvalidRequest(f"{name} must be {' or '.join(choices)}, not {value!r:.60}")
-    check_separator(options.separator)
-    if options.decimal not in (None, ".", ","):
-        raise InvalidRequest(f"decimal must be '.' or ',', not {options.decimal!r:.60}")
-    meanings = " or ".join(get_args(StatusMeaning))
-    if not isinstance(options.statuses, Mapping | None):
-        raise InvalidRequest(f"statuses must map each status to {meanings}")
-    for status, meaning in (options.statuses or {}).items():
-        if not isinstance(status, str) or meaning not in get_args(StatusMeaning):
-            raise InvalidRequest(
-                f"the status {status!r:.60} must mean {meanings}, not {meaning!r:.60}"
-            )
 
 
 def open_by_layout(
@@ -113,25 +90,6 @@ def open_by_layout(
             raise doubt
         table.layout = evolve(table.layout, encoding=layout.encoding)
     return table
-
-
-def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
-    given, roles = options.columns or {}, dict(layout.columns)
-    if isinstance(given, Sequence):
-        given = dict(zip(labels_of([""] * len(given)), given, strict=True))
-        layout, roles = evolve(layout, heading_row=0), {}
-    labels, taken = [*roles], {*given.values()} - {*SEVERAL, "variant", "lot", "direction"}
-    roles = {label: IGNORE if role in taken else role for label, role in roles.items()}
-    found = positions_of(given, labels)
-    roles |= {labels[found[at]] if at in found else at: role for at, role in given.items()}
-    repeated: Any = options.repeated_lines or layout.repeated_lines
-    return evolve(
-        layout,
-        columns={label: role or IGNORE for label, role in roles.items()},
-        statuses=with_answers(layout.statuses, options.statuses),
-        repeated_lines=repeated,
-        scans=layout.scans and not any(role.startswith(amount) for role in roles.values()),
-    )
 
 
 def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
@@ -212,87 +170,145 @@ def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
 
 
 def headings_in(row: CellRow) -> list[str]:
+    """Return a row's cells as headings. Raises InvalidRequest if there are too many."""
     if len(row.cells) > COLUMNS_MAX:
         raise InvalidRequest(
-            f"line {row.line} has {len(row.cells)} cells, but a file can have at most "
-            f"{COLUMNS_MAX} columns; remove the columns that you do not need"
+            Message(
+                "line {line} has {cells} cells, but a file can have at most {limit} columns; "
+                "remove the columns that you do not need",
+                line=row.line,
+                cells=len(row.cells),
+                limit=COLUMNS_MAX,
+            )
         )
     return [str(cell) for cell in row.cells]
 
 
 def check_one_sheet(names: Sequence[str]) -> None:
+    """Ask which sheet to import if several qualify."""
     if len(names) > 1:
-        text = f"more than one sheet can be imported ({', '.join(map(repr, names)):.300})"
-        answers = [answer(f"import {name!r:.60}", sheet=name) for name in names]
+        text = Message(
+            "more than one sheet can be imported ({names:.300})", names=", ".join(map(repr, names))
+        )
+        answers = [
+            answer(Message("import {sheet!r:.60}", sheet=name), sheet=name) for name in names
+        ]
         raise asking(Question("sheet", "", text, tuple(answers)))
 
 
 def finish_opening(table: Table, path: Path, content: Content, name: str) -> None:
     """Complete a table whose headings are known. `name` is its sheet or its separator."""
-    layout, encoding = table.layout, content.encoding
-    # A byte-order mark speaks for itself, and an ASCII file says nothing about the next one.
-    is_open = not encoding or encoding.startswith(("utf-8-", "utf-16", "utf-32"))
-    is_open = is_open or (encoding == "utf-8" and is_valid(path, "ascii"))
-    table.layout = evolve(
-        layout,
-        encoding=table.options.encoding or (layout.encoding if is_open else encoding),
-        separator=(encoding and name) or layout.separator,
-        sheet=layout.sheet if encoding else name or layout.sheet,
-        heading_row=table.heading_line or layout.heading_row,
-    )
-    if not encoding and "location" in table.wanted.all:
-        _locate_sheet(table, name, layout.sheet or "")
+    expected_sheet = table.layout.sheet or ""
+    _record_format(table, path, content, name)
+    is_workbook = not content.encoding
+    if is_workbook and "location" in table.wanted.all:
+        _locate_sheet(table, name, expected_sheet)
     table.digest = content.digest[:16]
     if table.is_json:
-        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of), table.inherit)
+        role_of = lru_cache(COLUMNS_MAX)(table.role_of)
+        rows = json_rows(path, content.encoding, role_of, table.inherit)
         table.source = _flattened(rows, table) if table.wanted.amount else rows
         table.is_literal = True
-    elif line := table.heading_line:
-        *table.above, row = takewhile(lambda row: row.line <= line, table.source(0, 0))
+    elif table.heading_line:
+        top_rows = takewhile(lambda row: row.line <= table.heading_line, table.source(0, 0))
+        *table.above, heading_row = top_rows
         _account_for_rows_above(table)
-        # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some
-        # cells, so the values in such a file must not be taken literally.
-        if row.quoted and encoding in ("utf-8", "") and not table.has_scans:
-            table.is_export = is_exported(table.headings, is_workbook=not encoding)
-            # Other programs write these headings too.
-            hints = {"date"} if table.kind == "orders" else {"lot", "status"}
-            table.is_literal = table.is_export or {*table.headings} <= {*table.wanted.all} - hints
-        # Import ids must never change, or a file would be booked again.
+        _recognize_export(table, heading_row, content.encoding)
+        # Each sheet has its own import id. Ids must never change, or a file would be booked again.
         if name not in SEPARATORS and not table.has_scans:
             table.digest = hashlib.sha256(f"{content.digest} {name}".encode()).hexdigest()[:16]
     if content.note:
         table.notes.append(content.note)
     if table.has_scans:
-        table.notes.append("each line was read as a barcode scan with a quantity of 1")
+        table.notes.append(Message("each line was read as a barcode scan with a quantity of 1"))
 
 
-def _locate_sheet(table: Table, sheet: str, expected: str) -> None:
+def _record_format(table: Table, path: Path, content: Content, name: str) -> None:
+    """Put this file's format in the layout. Settings that the file does not reveal are kept."""
+    layout = table.layout
+    if table.options.encoding:
+        layout = evolve(layout, encoding=table.options.encoding)
+    elif _is_worth_saving(content.encoding, path):
+        layout = evolve(layout, encoding=content.encoding)
+    if name and content.encoding:
+        layout = evolve(layout, separator=name)
+    elif name:
+        layout = evolve(layout, sheet=name)
+    table.layout = evolve(layout, heading_row=table.heading_line or layout.heading_row)
+
+
+def _is_worth_saving(encoding: str, path: Path) -> bool:
+    """Return whether a file's encoding would help to read the next file from its source."""
+    if not encoding or encoding.startswith(("utf-8-", "utf-16", "utf-32")):
+        return False  # A workbook or a byte-order mark speaks for itself.
+    return encoding != "utf-8" or not is_valid(path, "ascii")  # ASCII fits most encodings.
+
+
+def _recognize_export(table: Table, heading_row: CellRow, encoding: str) -> None:
+    """Take the values literally if a program wrote the file in distinv's own format."""
+    # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some cells, so
+    # the values in such a file must not be taken literally.
+    if not heading_row.quoted or encoding not in ("utf-8", "") or table.has_scans:
+        return
+    table.is_export = is_exported(table.headings, is_workbook=not encoding)
+    common_elsewhere = {"date"} if table.kind == "orders" else {"lot", "status"}
+    own_headings = set(table.wanted.all) - common_elsewhere
+    table.is_literal = table.is_export or set(table.headings) <= own_headings
+
+
+def _locate_sheet(table: Table, sheet: str, expected_sheet: str) -> None:
     """Use the location after which the sheet is named, unless the layout names another."""
     similar = [name for name in table.locations if folded(name) == folded(sheet)]
-    if similar and (not table.location or folded(table.location) == folded(expected)):
-        table.layout = evolve(table.layout, location=sheet if sheet in similar else similar[0])
-        if not table.columns.is_placed:
-            table.notes.append(f"the sheet's name was read as the location {table.location!r}")
+    if not similar:
+        return
+    if table.location and folded(table.location) != folded(expected_sheet):
+        return  # The layout's location does not come from the name of an earlier sheet.
+    location = sheet if sheet in similar else similar[0]
+    table.layout = evolve(table.layout, location=location)
+    if not table.columns.is_placed:
+        table.notes.append(
+            Message("the sheet's name was read as the location {location!r}", location=location)
+        )
 
 
 def _account_for_rows_above(table: Table) -> None:
     """Report the rows above the headings. Raises InvalidRequest if they are another table."""
-    code = heading_of(table.heading_for("sku"))
+    if not table.above:
+        return
+    sku_heading = heading_of(table.heading_for("sku"))
     for upper, lower in pairwise(table.above):
-        first, second = ([number_of(str(x)) for x in at.cells if x != ""] for at in (upper, lower))
-        is_table = len(first) > 1 and {*first} == {None} and {*second} - {None}
-        if is_table and code in map(heading_of, upper.cells):
+        if _starts_table(upper, lower) and sku_heading in map(heading_of, upper.cells):
             raise above_headings(lower.line, table.heading_line)
-    if table.above:
-        lines = ", ".join([str(row.line) for row in table.above])
-        text = " ".join(map(str, table.above[0].cells)).strip()
-        table.notes.append(f"ignored the lines above the headings ({lines}), such as {text!r:.60}")
+    lines = ", ".join([str(row.line) for row in table.above])
+    text = " ".join(map(str, table.above[0].cells)).strip()
+    table.notes.append(
+        Message(
+            "ignored the lines above the headings ({lines}), such as {text!r:.60}",
+            lines=lines,
+            text=text,
+        )
+    )
+
+
+def _starts_table(upper: CellRow, lower: CellRow) -> bool:
+    """Return whether two rows look like headings and data: several texts above a number."""
+    filled = [cell for cell in upper.cells if cell != ""]
+    return len(filled) > 1 and not _has_number(upper) and _has_number(lower)
+
+
+def _has_number(row: CellRow) -> bool:
+    return any(number_of(str(cell)) is not None for cell in row.cells)
 
 
 def above_headings(line: int, heading_line: int) -> InvalidRequest:
+    """Return the error for data above the headings, which would otherwise be lost silently."""
     return InvalidRequest(
-        f"line {line} holds data, but is above the headings in line {heading_line}; put all lines "
-        "below one row of headings, or import each table from a file of its own"
+        Message(
+            "line {line} holds data, but is above the headings in line {heading_line}; put all "
+            "lines below one row of headings, or import each table from a file of its own",
+            line=line,
+            heading_line=heading_line,
+        )
     )
 
 
@@ -308,11 +324,12 @@ def _flattened(source: Rows, table: Table) -> Rows:
             pairs = []
             for key, value in row.cells.items():
                 if type(value) is dict and is_nested(key):
-                    pairs += [(f"{key}.{name}", each) for name, each in value.items()]
+                    pairs += [(f"{key}.{name}", inner) for name, inner in value.items()]
                 else:
                     pairs.append((key, value))
             cells = dict(pairs)
-            yield CellRow(row.line, cells) if len(cells) == len(pairs) else row
+            has_clashing_keys = len(cells) < len(pairs)  # Flattening would lose a value.
+            yield row if has_clashing_keys else CellRow(row.line, cells)
 
     return rows
 
@@ -326,20 +343,30 @@ def format_of(path: Path, content: Content, given: str | None) -> str:
     if not content.encoding:
         if given not in (None, "xlsx"):
             raise InvalidRequest(
-                f"{str(path)!r} is a spreadsheet, not {given}; omit the format or use xlsx"
+                Message(
+                    "{path!r} is a spreadsheet, not {format}; omit the format or use xlsx",
+                    path=str(path),
+                    format=given,
+                )
             )
         return "xlsx"
     if given == "xlsx":
         raise InvalidRequest(
-            f"{str(path)!r} is a text file, not a spreadsheet; omit the format to have it detected"
+            Message(
+                "{path!r} is a text file, not a spreadsheet; omit the format to have it detected",
+                path=str(path),
+            )
         )
     if given is not None:
         return "csv" if given == "csv" else "json"
     start = content.start
     if _MARKUP.match(start):
         raise InvalidRequest(
-            f"{str(path)!r} contains a web page or XML; open it in a spreadsheet program and "
-            "save it as xlsx or CSV UTF-8"
+            Message(
+                "{path!r} contains a web page or XML; open it in a spreadsheet program and "
+                "save it as xlsx or CSV UTF-8",
+                path=str(path),
+            )
         )
     if path.suffix.lower() in (".json", ".jsonl", ".ndjson") or _JSON.match(start):
         return "json"
@@ -354,4 +381,4 @@ def candidates_of(path: Path, content: Content, options: ReadingOptions) -> dict
     marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:
         separators = marked[1]
-    return {each: csv_rows(path, content.encoding, each) for each in separators}
+    return {separator: csv_rows(path, content.encoding, separator) for separator in separators}

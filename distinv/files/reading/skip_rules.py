@@ -6,89 +6,171 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 
+from attrs import frozen
+
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.words import heading_of
 from distinv.layout import SkipRule
 
-TestedLine = tuple[int, str, Mapping[str, str]]
-"""The number of a line, its SKU, and the cells that the rules test."""
+_SEVERAL_VALUES = re.compile(r"=[^=;|]+;[^=;|]+(?:[;|]|$)")
+"""Matches an option with more than one value, such as `Size=S;M`."""
+
+
+@frozen
+class TestedLine:
+    """The parts of a line that the rules need."""
+
+    number: int
+    sku: str
+    cells: Mapping[str, str]
+    """The cells that the rules test, by their headings."""
 
 
 class SkipRules:
+    """Matches the lines of one reading of a file, in order."""
+
     def __init__(self, lines: Callable[[], Iterable[TestedLine]]) -> None:
-        self._filled: dict[str, str] = {}
-        self._parents = cache(lambda by: {*_parent_lines(lines(), *by)})
+        """`lines` reads the whole file again, so it is called only for the rules that need it."""
+        self._last_filled: dict[str, str] = {}
+        self._parents = cache(lambda labels: set(_parent_lines(lines(), *labels)))
         self._is_resorted = cache(lambda rule: _is_resorted(lines(), rule))
 
-    def find(self, rules: Sequence[SkipRule], line: int, own: dict[str, str]) -> SkipRule | None:
+    def find(self, rules: Sequence[SkipRule], line: int, cells: dict[str, str]) -> SkipRule | None:
         """Return the first rule that matches the next line. Raises InvalidRequest."""
-        self._filled |= {label: text for label, text in own.items() if text}
+        self._last_filled |= {label: text for label, text in cells.items() if text}
         for rule in rules:
-            above = {at: self._filled.get(at, "") for at in rule.fill_down if not own.get(at)}
-            if above and _fits(rule, own, rule.fill_down) and self._is_resorted(rule):
-                raise InvalidRequest(
-                    "cannot tell which product this line belongs to; restore the original order "
-                    f"of the lines, or fill in column {min(above)!r:.60}"
-                )
-            is_eligible = not rule.parent_by or line in self._parents(rule.parent_by)
-            if is_eligible and _fits(rule, own | above):
+            inherited = self._from_above(rule, cells) if rule.fill_down else {}
+            if rule.parent_by and line not in self._parents(rule.parent_by):
+                continue
+            if _fits(rule, cells | inherited):
                 return rule
         return None
 
+    def _from_above(self, rule: SkipRule, cells: Mapping[str, str]) -> dict[str, str]:
+        """Return the values that a variant's empty cells inherit from the product above it.
+
+        Raises InvalidRequest if the file was sorted, because another product may then be above.
+        """
+        empty = [label for label in rule.fill_down if not cells.get(label)]
+        if empty and _fits(rule, cells, untested=rule.fill_down) and self._is_resorted(rule):
+            raise InvalidRequest(
+                Message(
+                    "cannot tell which product this line belongs to; restore the original order "
+                    "of the lines, or fill in column {label!r:.60}",
+                    label=min(empty),
+                )
+            )
+        return {label: self._last_filled.get(label, "") for label in empty}
+
 
 def _fits(rule: SkipRule, cells: Mapping[str, str], untested: Sequence[str] = ()) -> bool:
-    return all(
-        label in untested or _holds(cells.get(label, ""), words) == is_wanted
-        for tests, is_wanted in ((rule.when, True), (rule.unless, False))
-        for label, words in tests.items()
-    )
+    """Return whether the cells meet a rule's conditions, apart from the `untested` columns."""
+    for label, words in rule.when.items():
+        if label not in untested and not _holds(cells.get(label, ""), words):
+            return False
+    for label, words in rule.unless.items():
+        if label not in untested and _holds(cells.get(label, ""), words):
+            return False
+    return True
 
 
 @lru_cache(256)
 def _holds(cell: str, words: tuple[str, ...]) -> bool:
-    return not {_words_in(word)[0] for word in words}.isdisjoint(_words_in(cell))
+    """Return whether a cell is or lists one of a rule's words, however it is spelled."""
+    wanted = {_readings(word)[0] for word in words}
+    return not wanted.isdisjoint(_readings(cell))
 
 
-def _words_in(cell: object) -> list[str]:
-    """Return a cell in normalized form, followed by its parts if it is a list of words."""
-    if is_blank(text := str(cell)):
+def _readings(text: str) -> list[str]:
+    """Return a cell in normalized form, followed by the other words that it matches.
+
+    `N/A` also matches an empty cell, and `simple, virtual` matches each of its parts.
+    """
+    if is_blank(text):
         return [text.strip().casefold(), ""]
-    if (number := number_of(text)) is not None:
+    number = number_of(text)
+    if number is not None:
         return [str(number)]
-    return [heading_of(text) or text.strip(), *filter(None, map(heading_of, text.split(",", 9)))]
+    whole = heading_of(text) or text.strip()
+    parts = [heading_of(part) for part in text.split(",", 9)]
+    return [whole, *filter(None, parts)]
+
+
+@frozen
+class _Product:
+    """The line of a product, and the variants that directly follow it in the file."""
+
+    skips_variants: bool
+    variant_skus: list[str]
 
 
 def _is_resorted(lines: Iterable[TestedLine], rule: SkipRule) -> bool:
-    """Return whether variants have left their products, of which the rule matches some."""
-    products: dict[str, bool] = {}
-    variants, product = [], ""
-    for line, sku, cells in lines:
-        if _fits(rule, cells, rule.fill_down):
-            variants.append((sku, product))
-        elif any(map(cells.get, rule.fill_down)):
-            others = [label for label in rule.headings if label not in rule.fill_down]
-            products[product := sku or f"#{line}"] = _fits(rule, cells, others)
-    childless = products.keys() - {product for _, product in variants}
-    unlike = [sku for sku, at in variants if not sku.startswith(at) and not at.startswith("#")]
-    stems = {sku.rpartition("-")[0] for sku in unlike}
-    is_emptied = any(not products[at] or at in stems for at in childless)
-    return any(products.values()) and (is_emptied or not all(at for _, at in variants))
+    """Return whether sorting has separated variants from their products, and that matters."""
+    inherited = rule.fill_down
+    own = [label for label in rule.headings if label not in inherited]
+    products: dict[str, _Product] = {}
+    orphans: list[str] = []  # The variants above the first product.
+    variant_skus = orphans
+    for line in lines:
+        if _fits(rule, line.cells, untested=inherited):
+            variant_skus.append(line.sku)
+        elif any(line.cells.get(label) for label in inherited):
+            sku = line.sku or f"#{line.number}"
+            variant_skus = products[sku].variant_skus if sku in products else []
+            products[sku] = _Product(_fits(rule, line.cells, untested=own), variant_skus)
+    if not any(product.skips_variants for product in products.values()):
+        return False  # Every variant is imported, whichever product it belongs to.
+    return bool(orphans) or _has_lost_variants(products)
 
 
-def _parent_lines(lines: Iterable[TestedLine], id_label: str, label: str) -> Iterator[int]:
-    """Yield the lines that only sum up the variations of a listing.
+def _has_lost_variants(products: Mapping[str, _Product]) -> bool:
+    """Return whether a product should have variants below it, but has none.
+
+    A product should have some if they carry its stock, or if a SKU such as `SHIRT-M` below another
+    product points to it. The key of a product without a SKU starts with `#`.
+    """
+    pointed_to = set()
+    for sku, product in products.items():
+        for variant in product.variant_skus:
+            if not sku.startswith("#") and not variant.startswith(sku):
+                pointed_to.add(variant.rpartition("-")[0])
+    for sku, product in products.items():
+        expects_variants = not product.skips_variants or sku in pointed_to
+        if expects_variants and not product.variant_skus:
+            return True
+    return False
+
+
+def _parent_lines(lines: Iterable[TestedLine], id_label: str, options_label: str) -> Iterator[int]:
+    """Yield the numbers of the lines that only sum up the variations of a listing."""
+    listings: dict[str, dict[int, set[str]]] = {}
+    for line in lines:
+        if not line.sku:
+            continue
+        listing_id = line.cells.get(id_label, "")
+        options = line.cells.get(options_label, "")
+        if listing_id.isalnum():
+            words = {word.strip() for word in re.split("[=;|]", options)} - {""}
+            listings.setdefault(listing_id, {})[line.number] = words
+        elif _SEVERAL_VALUES.search(options):
+            yield line.number  # A spreadsheet has rounded the id, so only the options can tell.
+    for options_by_line in listings.values():
+        parent = _parent_among(options_by_line)
+        if parent is not None:
+            yield parent
+
+
+def _parent_among(options_by_line: Mapping[int, set[str]]) -> int | None:
+    """Return the number of the parent among the lines of one listing, if it has variations.
 
     A parent has no options, or all those of its variations: `Size=S;M` for `Size=S` and `Size=M`.
     """
-    listings: dict[str, dict[int, set[str]]] = {}
-    for line, cells in ((line, cells) for line, sku, cells in lines if sku):
-        listing, text = cells.get(id_label, ""), cells.get(label, "")
-        words = {word.strip() for word in re.split("[=;|]", text)} - {""}
-        if listing.isalnum():
-            listings.setdefault(listing, {})[line] = words
-        elif re.search(r"=[^=;|]+;[^=;|]+(?:[;|]|$)", text):  # A spreadsheet has rounded the id.
-            yield line
-    for options in listings.values():
-        if len(options) > 1 and (every := set[str]().union(*options.values())):
-            yield from [line for line, words in options.items() if words in (every, set())][:1]
+    all_options = set[str]().union(*options_by_line.values())
+    if len(options_by_line) < 2 or not all_options:
+        return None
+    for line, options in options_by_line.items():
+        if not options or options == all_options:
+            return line
+    return None

@@ -20,6 +20,7 @@ class Spool:
     """Temporary storage for import rows. The caller must close it."""
 
     def __init__(self) -> None:
+        # An empty name makes SQLite use a temporary file, and delete it on closing.
         self._database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         self._database.execute("CREATE TABLE rows (part INTEGER, rows BLOB)")
         self._database.execute("CREATE INDEX parts ON rows (part)")
@@ -40,6 +41,7 @@ class Spool:
         self._waiting.append(row)
 
     def flush(self) -> None:
+        """Write the waiting rows as one value, which is much faster than one value for each."""
         if self._waiting:
             values = self._part, _encode(self._waiting)
             self._database.execute("INSERT INTO rows VALUES (?, ?)", values)

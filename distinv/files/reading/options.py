@@ -1,0 +1,136 @@
+"""The options for reading a file, and how they override a layout."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, get_args
+
+from attrs import evolve, frozen
+
+from distinv._util.messages import Message, join_messages
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.cells import check_separator
+from distinv.files.reading.columns import (
+    SEVERAL,
+    numbered_labels,
+    positions_of,
+)
+from distinv.layout import IGNORE, Layout
+from distinv.model import StatusMeaning
+
+_SHARED_ROLES = frozenset((*SEVERAL, "variant", "lot", "direction"))
+"""The roles that a column keeps when an option gives them to another column too."""
+_CHOICES = {
+    "format": ("csv", "json", "jsonl", "xlsx"),
+    "changed_orders": ("update", "add", "skip"),
+    "archived_orders": ("new", "skip"),
+    "unmatched_returns": ("receive", "skip"),
+    "repeated_lines": ("once", "add"),
+    "after_undo": ("rest", "all"),
+}
+
+
+@frozen(kw_only=True)
+class ReadingOptions:
+    """The user's options for reading a file. Omitted options are detected automatically."""
+
+    format: str | None = None
+    columns: Mapping[str, str] | Sequence[str] | None = None
+    """A mapping from headings to column names, or a list of names if there are no headings."""
+    encoding: str | None = None
+    separator: str | None = None
+    sheet: str | None = None
+    decimal: str | None = None
+    create: bool | None = None
+    statuses: Mapping[str, str] | None = None
+    """The meaning of order statuses, directions and tracking flags. See `StatusMeaning`."""
+    changed_orders: str | None = None
+    archived_orders: str | None = None
+    unmatched_returns: str | None = None
+    repeated_lines: str | None = None
+    after_undo: str | None = None
+    reference_prefix: str | None = None
+    guess: bool = True
+
+
+def check_options(options: ReadingOptions) -> None:
+    """Raise InvalidRequest if an option has an invalid value."""
+    for name, choices in _CHOICES.items():
+        value = getattr(options, name)
+        if value is not None and value not in choices:
+            raise InvalidRequest(
+                Message(
+                    "{name} must be {choices}, not {value!r:.60}",
+                    name=name,
+                    choices=join_messages(Message(" or "), choices),
+                    value=value,
+                )
+            )
+    check_separator(options.separator)
+    if options.decimal not in (None, ".", ","):
+        raise InvalidRequest(
+            Message("decimal must be '.' or ',', not {value!r:.60}", value=options.decimal)
+        )
+    if options.statuses is not None:
+        _check_statuses(options.statuses)
+
+
+def _check_statuses(statuses: object) -> None:
+    """Raise InvalidRequest unless the option maps words to valid meanings."""
+    valid = get_args(StatusMeaning)
+    meanings = join_messages(Message(" or "), valid)
+    if not isinstance(statuses, Mapping):
+        raise InvalidRequest(
+            Message("statuses must map each status to {meanings}", meanings=meanings)
+        )
+    for status, meaning in statuses.items():
+        if not isinstance(status, str) or meaning not in valid:
+            raise InvalidRequest(
+                Message(
+                    "the status {status!r:.60} must mean {meanings}, not {meaning!r:.60}",
+                    status=status,
+                    meanings=meanings,
+                    meaning=meaning,
+                )
+            )
+
+
+def with_answers(words: Mapping[str, str], given: Mapping[str, str] | None) -> dict[str, str]:
+    """Return the meanings of statuses. The `given` ones replace others in any letter case."""
+    answers = dict(given or {})
+    answered = {word.strip().casefold() for word in answers}
+    kept = {word: meaning for word, meaning in words.items() if word.casefold() not in answered}
+    return kept | answers
+
+
+def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
+    """Return the layout with the roles and meanings that the options give.
+
+    `amount` is the role of the quantity. Once a column has it, the lines are no longer scans.
+    """
+    given = options.columns or {}
+    if isinstance(given, Sequence):  # A list of roles describes a file without headings.
+        given = dict(zip(numbered_labels(len(given)), given, strict=True))
+        layout = evolve(layout, heading_row=0, columns={})
+    roles = _reassigned(layout.columns, given)
+    has_quantities = any(role.startswith(amount) for role in roles.values())
+    repeated_lines: Any = options.repeated_lines or layout.repeated_lines
+    return evolve(
+        layout,
+        columns=roles,
+        statuses=with_answers(layout.statuses, options.statuses),
+        repeated_lines=repeated_lines,
+        scans=layout.scans and not has_quantities,
+    )
+
+
+def _reassigned(saved: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
+    """Return the role of each heading. A column whose role is given to another is ignored."""
+    taken = set(given.values()) - _SHARED_ROLES
+    roles = {label: IGNORE if role in taken else role for label, role in saved.items()}
+    labels = list(saved)
+    positions = positions_of(given, labels)
+    for label, role in given.items():
+        saved_spelling = labels[positions[label]] if label in positions else label
+        roles[saved_spelling] = role
+    return {label: role or IGNORE for label, role in roles.items()}
