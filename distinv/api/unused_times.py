@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import NamedTuple
+from weakref import WeakKeyDictionary
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
@@ -40,6 +41,8 @@ _ONE_VISIT_US = 300 * SECOND
 """The scans of an item within this time are one count, so they need no look at the ledger."""
 _PAGES_MAX = 20
 """The ledger pages to read before warning without proof, because the caller is waiting."""
+_CHECKS_PER_MINUTE = 50
+"""A look at the ledger costs more than its command, so a bulk job gets only this many."""
 
 _OPENED = (
     "occurred_at on open_count does not date the stocktake's lines. Pass the time of each count to "
@@ -59,6 +62,11 @@ _ADDED = (
     "The shelves of {sku!a} were counted at different times, and its stock may have moved in "
     "between. A line has only one time, so its variance can be wrong: count all its shelves again."
 )
+_UNCHECKED = (
+    "So many calls have an unused occurred_at that the rest of this minute's are not checked. A "
+    "quantity from an earlier time needs set_on_hand with the reason 'count', or one record_count "
+    "for all shelves of an item. Omit the time for current quantities."
+)
 
 _collector: ContextVar[list[str] | None] = ContextVar("unused_times", default=None)
 
@@ -72,6 +80,16 @@ class _Period(NamedTuple):
 
 _Periods = Mapping[tuple[str, str], _Period]
 """A period for each (sku, location)."""
+
+
+class _Checks(NamedTuple):
+    """The number of checks that a client has needed in one minute of log time."""
+
+    minute: int
+    needed: int
+
+
+_checks: WeakKeyDictionary[Backend, _Checks] = WeakKeyDictionary()
 
 
 @contextmanager
@@ -160,11 +178,27 @@ async def _until_lines(
 async def _warn_if_moved(
     backend: Backend, periods: _Periods, accepted: Accepted, template: str
 ) -> None:
-    if not periods:
+    if not periods or not _admit_check(backend, accepted.time_us):
         return
     sku = await _moved_sku(backend, periods, accepted)
     if sku is not None:
         _warn(template.format(sku=sku))
+
+
+def _admit_check(backend: Backend, now_us: int) -> bool:
+    """Count a check, and return whether it may read the ledger. Warn if checks are skipped."""
+    minute = now_us // (60 * SECOND)
+    earlier = _checks.get(backend)
+    needed = 1
+    if earlier is not None and earlier.minute == minute:
+        needed += earlier.needed
+    _checks[backend] = _Checks(minute, needed)
+    if needed <= _CHECKS_PER_MINUTE:
+        return True
+    # One warning is enough for a log, but remote callers do not see each other's responses.
+    if needed == _CHECKS_PER_MINUTE + 1 or _collector.get() is not None:
+        _warn(_UNCHECKED)
+    return False
 
 
 async def _moved_sku(backend: Backend, periods: _Periods, accepted: Accepted) -> str | None:

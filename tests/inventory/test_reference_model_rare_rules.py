@@ -8,6 +8,7 @@ from inventory_kit import Log, outcome
 
 from distinv.api.values import receipt_of
 from distinv.config import Limits
+from distinv.model import datetime_of
 from distinv.testing.reference.model import ReferenceModel, build, plain
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
@@ -65,3 +66,15 @@ def test_redone_set_on_hand_supersedes_a_revived_stocktake_line_again():
 
     assert [line["sku"] for line in both.run("apply_count", count=1)["superseded"]] == ["A"]
     assert both.model.query("level", sku="A")["on_hand"] == 4
+
+
+def test_earlier_shelf_dates_its_line_unless_it_is_superseded():
+    both = StoreAndModel()
+    both.run("put_item", sku="A")
+    opening = both.run("set_on_hand", sku="A", quantity=9, force=True)
+    both.run("purchase", lines={"A": 2})
+    both.run("open_count")
+    for time in None, datetime_of(opening["at"] + 1), LONG_AGO:
+        both.run("record_count", count=1, lines={"A": 3}, add=True, occurred_at=time)
+
+    assert both.run("apply_count", count=1)["levels"][0]["on_hand"] == 7

@@ -141,6 +141,16 @@ def test_sale_between_two_shelves_warns(shop, hours, has_rule, sold_at, caplog, 
     assert len(caplog.messages) == (sold_at == 12)
 
 
+def test_bulk_job_gets_one_warning_instead_of_a_check_per_call(shop, caplog):
+    for _ in range(60):
+        by_setting(None)(shop.at(20))
+    shop.at(21).purchase(FIVE)
+    by_setting(None)(shop)
+    unchecked, checked = caplog.messages
+    assert "not checked" in unchecked
+    assert "'MUG'" in checked
+
+
 def test_caller_who_cannot_read_is_warned_without_proof(shop, caplog, monkeypatch):
     async def refuse(self, prepared):
         raise PermissionDenied("no right to read")
