@@ -6,11 +6,11 @@ import codecs
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
 
-from attrs import asdict, field, fields_dict, frozen
+from attrs import asdict, evolve, field, fields_dict, frozen
 
 from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest, StorageError
@@ -32,6 +32,8 @@ Meaning: TypeAlias = Literal[
     "charge",
 ]
 """The meaning of a word in an order line. The line's other words and its sign count too."""
+DETECTED_OPTIONS = ("encoding", "separator", "decimal", "sheet", "repeated_lines", "in_units")
+"""The options of `import_file` that a layout saves whether they were passed or detected."""
 
 
 @frozen(kw_only=True)
@@ -65,7 +67,8 @@ class SkipRule:
 class Layout:
     """Everything needed to read one kind of file. A setting of None is detected in each file.
 
-    Fields that are also options of `import_file` have the same meaning as there.
+    Fields that are also options of `import_file` have the same meaning as there. An *entry* is
+    a setting such as `sheet`, a role such as `columns.Type`, or a meaning such as `statuses.OUT`.
     """
 
     kind: Literal["items", "receive", "adjust", "set", "orders", "count"]
@@ -101,6 +104,58 @@ class Layout:
     sku_format: Literal["cell", "brackets", "bar"] = "cell"
     """Form of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
     skip: tuple[SkipRule, ...] = ()
+    decided: tuple[str, ...] = ()
+    """The entries that a person gave as options. No import asks about them again."""
+    guessed: Mapping[str, str | bool] = field(factory=dict, hash=False)
+    """The entries that an import detected, with their values. Each file is checked against them."""
+
+    def entries(self) -> dict[str, str | bool]:
+        """Return the value of each entry that can be a guess or a decision, if it is set."""
+        entries: dict[str, str | bool] = {}
+        for name in (*DETECTED_OPTIONS, "location"):
+            if getattr(self, name) is not None:
+                entries[name] = getattr(self, name)
+        if self.scans:
+            entries["scans"] = True
+        entries |= {f"columns.{label}": role for label, role in self.columns.items()}
+        entries |= {f"statuses.{word}": meaning for word, meaning in self.statuses.items()}
+        return entries
+
+    def is_guess(self, entry: str) -> bool:
+        """Return whether an import detected the entry, and nobody has chosen or edited it since."""
+        if entry not in self.guessed or entry in self.decided:
+            return False
+        name, _, key = entry.partition(".")
+        value = getattr(self, name, None)
+        if isinstance(value, Mapping):
+            value = value.get(key)
+        return value == self.guessed[entry]
+
+    def is_decision(self, entry: str) -> bool:
+        """Return whether a person is known to have chosen the entry, or to have edited a guess."""
+        is_edited = entry in self.guessed and not self.is_guess(entry)
+        return is_edited or entry in self.decided
+
+    def with_decisions(self, entries: Iterable[str]) -> Layout:
+        """Return a copy in which these entries count as decided."""
+        return evolve(self, decided=tuple(sorted({*self.decided, *entries})))
+
+    def decisions(self) -> dict[str, Any]:
+        """Return the decided entries as options of `import_file`, for use without a layout."""
+        options: dict[str, Any] = {}
+        for entry, value in self.entries().items():
+            if not self.is_decision(entry):
+                continue
+            name, _, key = entry.partition(".")
+            if name in ("columns", "statuses"):
+                options.setdefault(name, {})[key] = value
+            elif name in DETECTED_OPTIONS:
+                options[name] = value
+        if "columns" in options and not self.heading_row:
+            options["columns"] = list(self.columns.values())
+        if self.unmatched_returns:  # This is never guessed.
+            options["unmatched_returns"] = self.unmatched_returns
+        return options
 
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> Layout:
@@ -152,7 +207,7 @@ class Layout:
         """Return the text of a layout file."""
         settings = self.to_dict()
         table_lines = []
-        for name in ("columns", "statuses", "words"):
+        for name in ("columns", "statuses", "words", "guessed"):
             if name in settings:
                 table_lines += ["", f"[{name}]", *_entries(settings.pop(name))]
         for rule in settings.pop("skip", ()):

@@ -74,7 +74,7 @@ def open_by_layout(
     format: Any = format_of(path, content, options.format)
     if format == "json" and layout.format == "csv" and not _JSON.match(content.start):
         format = "json" if options.format else "csv"  # The layout outweighs the file's name.
-    table = Table(evolve(layout, format=format), wanted, options, locations)
+    table = Table(evolve(layout, format=format), wanted, options, locations, given_layout=layout)
     name = "" if table.is_json else _find_headings(table, _sources(path, content, table))
     table.columns.choose(layout.columns)
     table.columns.mapped.update(layout.columns.values())

@@ -15,7 +15,7 @@ from distinv.files.reading.columns import (
     numbered_labels,
     positions_of,
 )
-from distinv.layout import IGNORE, Layout
+from distinv.layout import DETECTED_OPTIONS, IGNORE, Layout
 from distinv.model import StatusMeaning
 
 _SHARED_ROLES = frozenset((*SEVERAL, "variant", "lot", "direction"))
@@ -115,13 +115,47 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
     roles = _reassigned(layout.columns, given)
     has_quantities = any(role.startswith(amount) for role in roles.values())
     repeated_lines: Any = options.repeated_lines or layout.repeated_lines
-    return evolve(
+    layout = evolve(
         layout,
         columns=roles,
         statuses=with_answers(layout.statuses, options.statuses),
         repeated_lines=repeated_lines,
         scans=layout.scans and not has_quantities,
     )
+    return layout.with_decisions(_entries_given(layout, options))
+
+
+def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) -> Layout:
+    """Record which entries of the layout that an import used were decided, and which guessed.
+
+    `given` is the layout that was passed to the import. If it does not tell the origin of an entry,
+    that stays unknown, because a person may have written it.
+    """
+    answered = _entries_given(layout, options)
+    earlier = given.entries() if given else {}
+    decided = []
+    guessed = {}
+    for entry, value in layout.entries().items():
+        if entry in answered:
+            decided.append(entry)
+        elif given is None or earlier.get(entry) != value or given.is_guess(entry):
+            guessed[entry] = value
+        elif given.is_decision(entry):
+            decided.append(entry)
+    return evolve(layout, decided=tuple(sorted(decided)), guessed=guessed)
+
+
+def _entries_given(layout: Layout, options: ReadingOptions) -> set[str]:
+    """Return the names of the layout's entries that the options set."""
+    entries = {name for name in DETECTED_OPTIONS if getattr(options, name, None) is not None}
+    entries |= {f"statuses.{word}" for word in options.statuses or ()}
+    labels = list(layout.columns)
+    if isinstance(options.columns, Sequence):  # A list covers every column.
+        entries.add("scans")
+    else:
+        positions = positions_of(options.columns or (), labels)
+        labels = [labels[position] for position in positions.values()]
+    return entries | {f"columns.{label}" for label in labels}
 
 
 def _reassigned(saved: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:

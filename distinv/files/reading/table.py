@@ -24,7 +24,7 @@ from distinv.files.reading.columns import (
 )
 from distinv.files.reading.corrections import Corrections, is_negative
 from distinv.files.reading.options import ReadingOptions as ReadingOptions
-from distinv.files.reading.options import with_answers
+from distinv.files.reading.options import with_answers, with_origins
 from distinv.files.reading.row_reader import Row as Row
 from distinv.files.reading.row_reader import RowReader as RowReader
 from distinv.files.reading.skip_rules import SkipRules, TestedLine
@@ -51,6 +51,8 @@ class Table:
     columns: Columns = Factory(lambda self: Columns([], self.wanted), takes_self=True)
     """For JSON, the headings are all keys seen so far, and the positions are in each reader."""
     number_format: NumberFormat = field(init=False)
+    given_layout: Layout | None = None
+    """The layout that was passed to the import, with the options applied."""
     heading_line: int = 0
     above: list[CellRow] = field(factory=list)
     """The rows above the headings."""
@@ -114,7 +116,8 @@ class Table:
         returns: Any = self.options.unmatched_returns
         decimal: Any = self.number_format.decimal or self.layout.decimal
         layout = evolve(self.layout, statuses=statuses, unmatched_returns=returns)
-        return evolve(layout, decimal=decimal, in_units=in_units)
+        layout = evolve(layout, decimal=decimal, in_units=in_units)
+        return with_origins(layout, self.options, self.given_layout)
 
     @property
     def headings(self) -> list[str]:
