@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections import deque
 from collections.abc import Sequence
 from itertools import islice
 from pathlib import Path
@@ -14,7 +13,7 @@ from attrs import evolve, frozen
 from distinv.errors import AnswerNeeded
 from distinv.files.reading.import_rows import COUNTED, kind_of
 from distinv.files.reading.opening import check_options
-from distinv.files.reading.table import ReadingOptions
+from distinv.files.reading.table import ReadingOptions, Table
 from distinv.files.suggesting.detection import open_table
 from distinv.files.suggesting.guessed_table import first_roles
 from distinv.files.words import flag_key, status_key
@@ -49,33 +48,63 @@ def draft(
     Raises InvalidRequest for an unreadable file, and AnswerNeeded if roles cannot settle a doubt.
     """
     wanted = COUNTED if kind == "count" else kind_of(kind, None).wanted
-    check_options(options := ReadingOptions(**reading))
+    options = ReadingOptions(**reading)
+    check_options(options)
     table = open_table(Path(path), wanted, kind, options, locations, is_draft=True)
-    doubts: dict[str, str] = {}
+    doubts = _doubtful_roles(table)
+    layout = table.used_layout(in_units)
+    roles = {label: role or IGNORE for label, role in {**layout.columns, **doubts}.items()}
+    samples = _sample_values(table)
+    for label in samples:  # A column without a heading is listed only if it has values.
+        roles.setdefault(label, IGNORE)
+    knows_no_column = not layout.heading_row and not table.columns.cells
+    unconfirmed = roles if knows_no_column else table.unconfirmed | doubts
+    return Draft(
+        layout=evolve(layout, words=table.layout.words, columns=roles),
+        samples={label: samples.get(label, []) for label in roles},
+        roles=(*wanted.all, IGNORE),
+        unconfirmed=tuple(unconfirmed),
+    )
+
+
+def _doubtful_roles(table: Table) -> dict[str, str]:
+    """Read all rows, and return the roles from the first answer to each question that they raise.
+
+    Raises AnswerNeeded for a question that the person cannot answer by correcting a role.
+    """
+    is_readable = table.is_json or table.has_scans or not table.columns.missing
+    if not is_readable:
+        return {}
     try:
-        if table.is_json or table.has_scans or not table.columns.missing:
-            deque(table.rows(), 0)
+        for _ in table.rows():
+            pass
     except AnswerNeeded as error:
         if error.questions[0].kind in ("encoding", "location"):
             raise
-        doubts = first_roles([each for each in error.questions if each.kind != "missing_column"])
-    layout = table.used_layout(in_units)
-    roles = {label: role or IGNORE for label, role in {**layout.columns, **doubts}.items()}
+        # The person chooses a missing column, because its first answer is too weak a guess.
+        doubts = [question for question in error.questions if question.kind != "missing_column"]
+        return first_roles(doubts)
+    return {}
+
+
+def _sample_values(table: Table) -> dict[str, list[str]]:
+    """Return the first few different values of each filled column.
+
+    For orders, this also adds the known statuses in all columns to the table's layout, because the
+    person may give any column the role of a status.
+    """
     labels = table.labels(table.headings)
-    samples: dict[str, list[str]] = {label: [] for label in labels}
+    samples: dict[str, list[str]] = {}
     for row in islice(table.cell_rows(), _SAMPLED_ROWS):
         for label, cell in zip(labels, row.cells, strict=False):
+            # JSON can contain lone surrogates, which no terminal could print.
             text = str(cell).strip()[:60].encode(errors="replace").decode()
-            if kind == "orders":  # The person may give any column the role of a status.
+            if table.kind == "orders":
                 table.meaning_of(status_key(text))
                 table.meaning_of(flag_key(label))
-            if text and len(samples[label]) < SAMPLES and text not in samples[label]:
-                samples[label].append(text)
-                roles.setdefault(label, IGNORE)
-    is_unknown = not layout.heading_row and not table.columns.cells
-    return Draft(
-        evolve(layout, words=table.layout.words, columns=roles),
-        {label: samples.get(label, []) for label in roles},
-        (*wanted.all, IGNORE),
-        tuple(roles if is_unknown else table.unconfirmed | doubts),
-    )
+            if not text:
+                continue
+            shown = samples.setdefault(label, [])
+            if len(shown) < SAMPLES and text not in shown:
+                shown.append(text)
+    return samples

@@ -153,13 +153,16 @@ LOTS = words_of(
 
 def is_free(name: str) -> bool:
     """Return whether a normalized heading could be the name of a new location."""
-    is_taken = name in NO_LOCATION or any(matches(at, name) for at in GROUPS if at != "location")
-    return bool(name) and not is_taken
+    if not name or name in NO_LOCATION:
+        return False
+    # A location may well be called "Shop" or "Warehouse".
+    return not any(matches(role, name) for role in GROUPS if role != "location")
 
 
-def matches(column: str, heading: object, groups: int | None = None) -> bool:
-    """Return whether `heading` is a heading of `column`, in one of its first `groups` groups."""
-    return any(heading_of(heading) in group for group in GROUPS[column][:groups])
+def matches(role: str, heading: object, groups: int | None = None) -> bool:
+    """Return whether a heading is known for a role. `groups` admits only the clearest groups."""
+    name = heading_of(heading)
+    return any(name in group for group in GROUPS[role][:groups])
 
 
 INWARD = words_of(
@@ -182,5 +185,11 @@ OUTWARD = words_of(
 def direction_of(value: object) -> str | None:
     """Return `in` or `out` for a known direction, or else None."""
     text = str(value).strip()
-    word = {"1": "+", "+1": "+", "-1": "-"}.get(text) or heading_of(text) or text
-    return "in" if word in INWARD else "out" if word in OUTWARD else None
+    if text in ("1", "+1"):
+        return "in"
+    if text == "-1":
+        return "out"
+    word = heading_of(text) or text  # Normalizing leaves nothing of a bare sign.
+    if word in INWARD:
+        return "in"
+    return "out" if word in OUTWARD else None

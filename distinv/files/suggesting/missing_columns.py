@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
+from distinv._util.messages import Message, join_messages, term
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns
@@ -13,11 +14,13 @@ from distinv.files.reading.import_rows import ORDER_DETAILS
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.headings import direction_of, matches
+from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import flag_of, heading_of
 from distinv.model import Answer, Question
 
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")
+_AMOUNTS = ("quantity", "on_hand")
 _HINTS = {
     "sku": re.compile("sku|(?<!zip)(?<!post)code|artikel|article|item|^part|^material|listing"),
     "reference": re.compile(
@@ -32,38 +35,94 @@ def is_number(cell: Any) -> bool:
     return str(cell).lstrip(" '+-−(")[:1].isdigit()
 
 
-def _cells(rows: Sequence[Sequence[Any]], at: int) -> list[str]:
-    cells = [row[at] for row in rows if at < len(row) and not isinstance(row[at], dict | list)]
-    return [str(cell) for cell in cells if not is_blank(cell)]
+def _cells(rows: Sequence[Sequence[Any]], position: int) -> list[str]:
+    """Return the filled cells of a column, without the nested values of JSON."""
+    cells = [row[position] for row in rows if position < len(row)]
+    return [str(cell) for cell in cells if not isinstance(cell, dict | list) and not is_blank(cell)]
 
 
-def choices(name: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[Answer]:
+def _are_numbers(cells: Sequence[str]) -> bool:
+    return all(number_of(cell) is not None for cell in cells)
+
+
+# --- the columns on offer ---------------------------------------------------------------------
+
+
+class _Objections(NamedTuple):
+    """The reasons to offer a column later than others, the strongest first."""
+
+    lacks_hint: bool
+    is_money: bool
+    has_another_role: bool
+    seems_unrelated: bool
+    position: int
+
+
+def choices(role: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[Answer]:
     """Return an answer for each column whose first `rows` suit the role, the likeliest first."""
-    is_amount = name in ("quantity", "on_hand")
-    spare = [at for each in ("name", "barcode", "note") for at in columns.cells.get(each, ())]
-    ranked = []
-    for at in (*columns.unused, *spare):
-        heading, topic = columns.headings[at], topic_of(columns.headings[at])
-        cells = [each for each in _cells(rows, at) if not DATE.match(each)]
-        if is_amount:
-            fits, unlikely = any(map(is_number, cells)), topic != ""
-            likely = topic in ("count", "quantity")
-        else:
-            likely = matches(name, heading) or bool(_HINTS[name].search(heading_of(heading)))
-            is_measure = topic in ("money", "quantity", "count") or places.mentions_stock(heading)
-            if is_measure and None not in map(number_of, cells) and (topic or not likely):
-                continue
-            fits = any(
-                name != "sku" or (flag_of(each) is None and direction_of(each) is None)
-                for each in cells
+    spare: list[int] = []
+    for optional_role in ("name", "barcode", "note"):  # The import can do without these.
+        spare += columns.cells.get(optional_role, ())
+    ranking = []
+    for position in (*columns.unused, *spare):
+        heading = columns.headings[position]
+        cells = [cell for cell in _cells(rows, position) if not DATE.match(cell)]
+        if _suits(role, heading, cells):
+            objections = _Objections(
+                lacks_hint=not _hints_at(role, heading),
+                is_money=topic_of(heading) == "money",
+                has_another_role=position in spare,
+                seems_unrelated=_seems_unrelated(role, heading, cells),
+                position=position,
             )
-            unlikely = topic not in ("", "other", "kind")
-            unlikely |= any(" " in each.strip() for each in cells)  # A name rather than a code
-        if fits:
-            ranked.append((not likely, topic == "money", at in spare, unlikely, at))
-    empty = {columns.label(at): "" for at in columns.cells.get(name, ())}
-    labels = [columns.label(at) for *_, at in sorted(ranked)]
-    return [answer(f"use {label!r:.60}", columns=empty | {label: name}) for label in labels]
+            ranking.append(objections)
+    # A column that has the role now is empty, and must give it up.
+    released = {columns.label(position): "" for position in columns.cells.get(role, ())}
+    answers = []
+    for objections in sorted(ranking):
+        label = columns.label(objections.position)
+        text = Message("use {label!r:.60}", label=label)
+        answers.append(answer(text, columns=released | {label: role}))
+    return answers
+
+
+def _suits(role: str, heading: str, cells: Sequence[str]) -> bool:
+    """Return whether a column's values could be quantities, SKUs or references at all."""
+    if role in _AMOUNTS:
+        return any(map(is_number, cells))
+    if _are_numbers(cells) and _names_measure(heading, role):
+        return False
+    if role == "sku":  # Values such as "yes" and "out" identify no item.
+        return any(flag_of(cell) is None and direction_of(cell) is None for cell in cells)
+    return bool(cells)
+
+
+def _names_measure(heading: str, role: str) -> bool:
+    """Return whether numbers under this heading are prices or quantities, and not codes."""
+    topic = topic_of(heading)
+    if topic in ("money", "quantity", "count"):
+        return True
+    if not topic and _hints_at(role, heading):  # `Stock item` holds codes.
+        return False
+    return places.mentions_stock(heading)
+
+
+def _hints_at(role: str, heading: str) -> bool:
+    if role in _AMOUNTS:
+        return topic_of(heading) in ("count", "quantity")
+    return matches(role, heading) or bool(_HINTS[role].search(heading_of(heading)))
+
+
+def _seems_unrelated(role: str, heading: str, cells: Sequence[str]) -> bool:
+    """Return whether a column has another known meaning, so that unknown ones are offered first."""
+    topic = topic_of(heading)
+    if role in _AMOUNTS:
+        return topic != ""
+    has_names = any(" " in cell.strip() for cell in cells)  # Codes have no spaces.
+    return has_names or topic not in ("", "other", "kind")
+
+
+# --- the questions ----------------------------------------------------------------------------
 
 
 def missing_questions(
@@ -71,70 +130,153 @@ def missing_questions(
 ) -> list[Question]:
     """Ask for the required columns that the likeliest heading row lacks.
 
-    `line` is 0 if the headings are the keys of JSON objects.
+    `line` is 0 if the headings are the keys of JSON objects. `rows` are the first rows of data.
     """
-    headings, wanted, missing = columns.headings, columns.wanted, columns.missing
+    headings = columns.headings
     system = system_of(headings)
-    if system is not None and system.subject != wanted.subject:
-        kind = "set" if system.subject == "stock" else "orders"
-        text = f"this file is {system.name}, which does not suit this kind of import"
-        return [Question("kind", "", text, (answer(f"import it as {kind}", kind=kind),))]
-    shown = f"{', '.join([repr(each) for each in headings if each.strip()]):.300}"
-    if line and not columns.cells and (any(map(is_number, headings)) or len(headings) == 1):
-        text = (
-            f"line {line}: cannot find the required columns ({', '.join(missing)}) among the "
-            f"headings {shown}; the file may have no headings"
+    if system is not None and system.subject != columns.wanted.subject:
+        return [_ask_for_other_kind(system)]
+    looks_like_data = len(headings) == 1 or any(map(is_number, headings))
+    if line and looks_like_data and not columns.cells:
+        return [_ask_if_without_headings(line, columns)]
+    return [_ask_for_role(role, line, columns, rows, locations) for role in columns.missing]
+
+
+def _ask_for_other_kind(system: System) -> Question:
+    """Offer the kind of import that suits a known export. The columns are not at fault."""
+    kind = "set" if system.subject == "stock" else "orders"
+    text = Message(
+        "this file is {system}, which does not suit this kind of import", system=term(system.name)
+    )
+    switch = answer(Message("import it as {kind}", kind=term(kind)), kind=kind)
+    return Question("kind", "", text, (switch,))
+
+
+def _ask_if_without_headings(line: int, columns: Columns) -> Question:
+    """Offer to read the first columns as the required ones, if the file is wide enough."""
+    wanted = columns.wanted
+    text = Message(
+        "line {line}: cannot find the required columns ({roles}) among the headings "
+        "{headings:.300}; the file may have no headings",
+        line=line,
+        roles=join_messages(", ", map(term, columns.missing)),
+        headings=_quoted_headings(columns),
+    )
+    width = len(columns.headings)
+    left_over = set(wanted.needed[width:])
+    if left_over - {wanted.amount}:  # Without a quantity, each line can still be a scan.
+        return Question("missing_column", columns.missing[0], text)
+    roles = list(wanted.needed[:width])
+    ignored = [""] * (width - len(roles))
+    label = Message("read the columns as {roles}", roles=join_messages(", ", map(term, roles)))
+    in_order = answer(label, columns=roles + ignored)
+    return Question("missing_column", columns.missing[0], text, (in_order,))
+
+
+def _ask_for_role(
+    role: str, line: int, columns: Columns, rows: Sequence[Sequence[Any]], locations: Sequence[str]
+) -> Question:
+    """Ask for one missing column. Offer the likely ones, and the ways to do without it."""
+    text = _cannot_find(role, line, columns)
+    answers = choices(role, columns, rows)
+    if role == columns.wanted.amount:
+        answers = [*_as_stock_list(columns), *answers]
+        answers = _with_locations(answers, columns, rows, locations)
+        if line:  # JSON is never read as scans.
+            answers += _as_scans(columns, rows)
+    if role == "reference" and "quantity" in columns.cells:
+        text = Message("{cause}; every order needs a number", cause=text)
+        answers += _as_plain_sales(columns)
+    if nested_key := _nested_key(columns, rows):
+        text = Message(
+            "{cause}; the values nested in {key!r:.60} are not read, so write one object for each "
+            "item and location",
+            cause=text,
+            key=nested_key,
         )
-        listed = [*wanted.needed, *[""] * len(headings)][: len(headings)]
-        way = answer(f"read the columns as {', '.join(filter(None, listed))}", columns=listed)
-        fits = set(wanted.needed) - {wanted.amount} <= set(listed)
-        return [Question("missing_column", missing[0], text, (way,) if fits else ())]
-    has_levels = any(matches("on_hand", headings[at]) for at in columns.unused)
-    lists = {at for row in rows for at, cell in enumerate(row) if isinstance(cell, dict | list)}
-    nested = [headings[at] for at in columns.unused if at in lists]
-    questions = []
-    for name in missing:
-        text = f"line {line}: cannot find the required column {name} among the headings {shown}"
-        if not line:
-            text = f"cannot find the required column {name} among the keys {shown}"
-        answers = choices(name, columns, rows)
-        if wanted.subject == "changes" and name == "quantity" and has_levels:
-            answers.insert(0, answer("overwrite the stock with these quantities", kind="set"))
-        if name == wanted.amount and "location" not in columns.cells and system is None:
-            answers = _with_locations(answers, columns, rows, locations)
-        if name == wanted.amount and set(columns.cells) == {"sku"} and line:
-            codes = _cells(rows, columns.cells["sku"][0])
-            if len(set(codes)) < len(codes):  # Without other columns, the lines are read as scans.
-                others = {columns.label(at): "" for at in columns.unused}
-                answers.append(answer("count each line as one unit", columns=others))
-        if name == "reference" and "quantity" in columns.cells:
-            text += "; every order needs a number"
-            topics = {topic_of(headings[at]) for at in columns.unused}
-            if not columns.cells.keys() & ORDER_DETAILS and not topics & {"reversal", "status"}:
-                mapping = {columns.heading_for("quantity"): "subtract"}
-                label = "subtract the quantities from the stock, without orders"
-                answers.append(answer(label, kind="adjust", columns=mapping))
-        if nested:
-            text += (
-                f"; the values nested in {nested[0]!r:.60} are not read, so write one object for "
-                "each item and location"
-            )
-        elif not answers:
-            text += "; add it to the file"
-        questions.append(Question("missing_column", name, text, tuple(answers)))
-    return questions
+    elif not answers:
+        text = Message("{cause}; add it to the file", cause=text)
+    return Question("missing_column", role, text, tuple(answers))
+
+
+def _cannot_find(role: str, line: int, columns: Columns) -> Message:
+    """Say that a column is missing. A `line` of 0 stands for JSON, which has keys instead."""
+    if not line:
+        return Message(
+            "cannot find the required column {role} among the keys {keys:.300}",
+            role=term(role),
+            keys=_quoted_headings(columns),
+        )
+    return Message(
+        "line {line}: cannot find the required column {role} among the headings {headings:.300}",
+        line=line,
+        role=term(role),
+        headings=_quoted_headings(columns),
+    )
+
+
+def _quoted_headings(columns: Columns) -> str:
+    return ", ".join([repr(heading) for heading in columns.headings if heading.strip()])
+
+
+def _nested_key(columns: Columns, rows: Sequence[Sequence[Any]]) -> str:
+    """Return the first unused JSON key whose list or object may hide the missing column, or ""."""
+    for position in columns.unused:
+        if any(isinstance(row[position], dict | list) for row in rows if position < len(row)):
+            return columns.headings[position]
+    return ""
+
+
+def _as_stock_list(columns: Columns) -> list[Answer]:
+    """Offer the kind `set` if a supposed list of changes has a column such as `On hand`."""
+    has_levels = any(matches("on_hand", name) for name in columns.rest.values())
+    if columns.wanted.subject != "changes" or not has_levels:
+        return []
+    return [answer(Message("overwrite the stock with these quantities"), kind="set")]
+
+
+def _as_scans(columns: Columns, rows: Sequence[Sequence[Any]]) -> list[Answer]:
+    """Offer to count the lines if only the SKU is known, and it repeats as in a scanner's log."""
+    if set(columns.cells) != {"sku"}:
+        return []
+    codes = _cells(rows, columns.cells["sku"][0])
+    if len(set(codes)) == len(codes):
+        return []
+    # Without other columns, the lines are read as scans.
+    ignored = {columns.label(position): "" for position in columns.unused}
+    return [answer(Message("count each line as one unit"), columns=ignored)]
+
+
+def _as_plain_sales(columns: Columns) -> list[Answer]:
+    """Offer to subtract sales that have no order numbers, unless some may not have been sold."""
+    topics = {topic_of(columns.headings[position]) for position in columns.unused}
+    if columns.cells.keys() & ORDER_DETAILS or topics & {"reversal", "status"}:
+        return []
+    label = Message("subtract the quantities from the stock, without orders")
+    return [answer(label, kind="adjust", columns={columns.heading_for("quantity"): "subtract"})]
 
 
 def _with_locations(
     answers: list[Answer], columns: Columns, rows: Sequence[Sequence[Any]], locations: Sequence[str]
 ) -> list[Answer]:
     """Add the answer that reads a column per location. It comes first if the headings say so."""
-    titled = [at for at in columns.unused if columns.headings[at].strip()]
-    numeric = [columns.label(at) for at in titled if None not in map(number_of, _cells(rows, at))]
-    named = [label for label in numeric if places.possible_place(label)]
+    if "location" in columns.cells or system_of(columns.headings):
+        return answers  # The file tells its locations apart in another way.
+    numeric = _numeric_labels(columns, rows)
+    named = [label for label in numeric if places.possible_place(label)]  # Such as `Stock North`.
     if len(named) > 1 or any(map(places.mentions_place, named)):
         return [*places.per_location(named, columns.wanted.amount, locations), *answers]
+    # Bare headings such as `North` and `South` could also be sizes or months.
     bare = [label for label in numeric if topic_of(label) in ("", "place") or label in locations]
     if len(bare) > 1 and "sku" in columns.cells:
         return [*answers, *places.per_location(bare, columns.wanted.amount, locations)]
     return answers
+
+
+def _numeric_labels(columns: Columns, rows: Sequence[Sequence[Any]]) -> list[str]:
+    """Return the unused columns that have a heading and nothing but numbers."""
+    return [
+        columns.label(position)
+        for position in columns.unused
+        if columns.headings[position].strip() and _are_numbers(_cells(rows, position))
+    ]

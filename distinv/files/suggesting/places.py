@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
 
+from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.suggesting.headings import GROUPS
 from distinv.files.suggesting.topics import PLACES, topic_of
@@ -14,12 +15,16 @@ from distinv.files.words import FRACTIONAL_UNITS, HEADING_CHARS, PACKS, PIECES, 
 from distinv.model import MAIN, Answer
 
 _WORD = re.compile(r"[A-Z]?[a-z]+(?=[A-Z][a-z])|[^\W_]+")
-_SUFFIX = re.compile(r"(.+?)(?:[\[(]([^\[\]()]+)[\])]|\.(\w[^.]*))\s*")
+_SUFFIX = re.compile(r"(?P<start>.+?)(?:[\[(](?P<enclosed>[^\[\]()]+)[\])]|\.(?P<key>\w[^.]*))\s*")
+"""Matches `Stock [North]`, `Stock (North)` and the nested JSON key `stock.north`."""
 _STOCK = frozenset().union(*GROUPS["on_hand"]) | words_of(
     """qty quantity quantities stocks hand menge anzahl quantite qte cantidad quantita qta aantal
     quantidade ilosc saldo"""
 )
 _LINKS = words_of("on at in by per im en au a de du por je nach level levels")
+_STOCK_PHRASE = _STOCK | _LINKS
+_GENERIC = _STOCK_PHRASE | PLACES
+"""The words of a phrase such as "stock at branch", which do not say which location it is."""
 _DEFAULTS = words_of(
     "main default standard primary hauptlager haupt principal principale all alle tous todos tutti"
 )
@@ -29,6 +34,7 @@ _UNITS = FRACTIONAL_UNITS | PACKS | PIECES
 
 @lru_cache(2_048)
 def _words(text: str) -> tuple[str, ...]:
+    """Return the normalized words of a text, also if it is written like `stockNorth`."""
     return tuple(map(heading_of, _WORD.findall(text[:HEADING_CHARS])))
 
 
@@ -37,75 +43,92 @@ def mentions_stock(heading: str) -> bool:
 
 
 def mentions_place(text: str) -> bool:
+    """Return whether a text has a word for a kind of location, such as "depot" or "stores"."""
     return any(word in PLACES or word.removesuffix("s") in PLACES for word in _words(text))
 
 
 def means_main(name: str) -> bool:
     """Return whether a name such as `Main warehouse` or `All` stands for the default location."""
-    return bool(rest := {*_words(name)} - PLACES) and rest <= _DEFAULTS
+    distinctive = set(_words(name)) - PLACES
+    return bool(distinctive) and distinctive <= _DEFAULTS
 
 
 def resembles(name: str, location: str) -> bool:
     """Return whether one name is a part of the other, as `Leeds` is of `Leeds store`."""
-    one, other = ({*_words(each)} - PLACES - _STOCK for each in (name, location))
-    return any(map(str.isalpha, one & other)) and (one <= other or other <= one)
+    one = set(_words(name)) - PLACES - _STOCK
+    other = set(_words(location)) - PLACES - _STOCK
+    shares_word = any(map(str.isalpha, one & other))  # A shared number is mere chance.
+    return shares_word and (one <= other or other <= one)
 
 
-def naming_places(words: Sequence[str], locations: Collection[str]) -> list[str]:
+def naming_places(values: Sequence[str], locations: Collection[str]) -> list[str]:
     """Return the values that are like `Depot 2` or an existing location, if most of them are."""
-    if MAIN in words and len(words) > 1:
+    if MAIN in values and len(values) > 1:  # The others are then likely to be locations too.
         return [MAIN]
-    found = [at for at in words if mentions_place(at) or any(resembles(at, x) for x in locations)]
-    return found if 2 * len(found) > len(words) else []
+    found = []
+    for value in values:
+        if mentions_place(value) or any(resembles(value, location) for location in locations):
+            found.append(value)
+    return found if 2 * len(found) > len(values) else []
 
 
 def sheet_place(sheet: str) -> str:
     """Return the location in a sheet's name such as `Stock Branch South`, or else ""."""
     name = possible_place(sheet) or sheet.strip()
-    rest = [word for word in _words(name) if word not in PLACES and word not in _STOCK | _LINKS]
-    is_name = any(
-        len(word) < 4 if word.isdigit() else word not in _REPORTS and not topic_of(word)
-        for word in rest
-    )
-    return name if is_name and mentions_place(sheet) and not means_main(name) else ""
+    if not mentions_place(sheet) or means_main(name):
+        return ""
+    return name if any(map(_could_identify_place, _words(name))) else ""
+
+
+def _could_identify_place(word: str) -> bool:
+    """Return whether a word tells branches apart, unlike those of `Warehouse report 2026`."""
+    if word.isdigit():
+        return len(word) < 4  # A longer number is a year or a date.
+    return word not in _GENERIC and word not in _REPORTS and not topic_of(word)
 
 
 def labeled_place(title: str) -> str:
-    """Return the location in a title such as `Warehouse: Leeds`, or else ""."""
+    """Return the location in a title such as `Warehouse: Leeds`, or "" for none or the default."""
     parts = [part.strip() for part in title.split(":") if part.strip()]
-    names = [name for label, name in pairwise(parts) if topic_of(label) == "place"]
-    return names[0] if names and not means_main(names[0]) else ""
+    for label, name in pairwise(parts):
+        if topic_of(label) == "place":
+            return "" if means_main(name) else name
+    return ""
 
 
 def section_place(cells: Sequence[object], locations: Sequence[str]) -> str:
     """Return the location if a row has nothing but its name, as in a grouped report, or else ""."""
     texts = [text[:HEADING_CHARS] for cell in cells if (text := str(cell).strip())]
-    if not 0 < len(texts) <= 2:
+    if len(texts) not in (1, 2):  # A label such as `Branch` may have a cell of its own.
         return ""
-    text = ":".join(texts)
-    return _by_words(tuple(locations)).get(_words(text)) or labeled_place(text)
+    title = ":".join(texts)
+    existing = _branches_by_words(tuple(locations))
+    return existing.get(_words(title)) or labeled_place(title)
 
 
 @lru_cache(1)
-def _by_words(locations: tuple[str, ...]) -> dict[tuple[str, ...], str]:
+def _branches_by_words(locations: tuple[str, ...]) -> dict[tuple[str, ...], str]:
+    """Index the locations that a section title can name. A lone number may be a SKU or a sum."""
     return {_words(name): name for name in locations if name != MAIN and not name.isdigit()}
 
 
 def ends_in_place(heading: str) -> bool:
     """Return whether a heading such as `Default warehouse` names a kind of location."""
-    is_open = topic_of(heading) in ("", "count", "status") and not mentions_stock(heading)
-    return is_open and not PLACES.isdisjoint(_words(heading)[-1:])
+    if topic_of(heading) not in ("", "count", "status") or mentions_stock(heading):
+        return False  # `Price in store` and `Stock in store` hold no locations.
+    words = _words(heading)
+    return bool(words) and words[-1] in PLACES
 
 
 def existing_place(heading: str, locations: Sequence[str]) -> str:
     """Return the location if a heading has only its name and words for stock, or else ""."""
     if not mentions_stock(heading):
         return ""
-    text = f" {' '.join(_words(heading))} "
-    for name in sorted(locations, key=len, reverse=True):
+    text = f" {' '.join(_words(heading))} "  # The spaces make only whole words match.
+    for name in sorted(locations, key=len, reverse=True):  # `North store` wins over `North`.
         before, found, after = text.rpartition(f" {' '.join(_words(name))} ")
-        rest = {*before.split(), *after.split()}
-        if found and rest & _STOCK and not rest - _STOCK - _LINKS - PLACES:
+        other_words = {*before.split(), *after.split()}
+        if found and other_words & _STOCK and other_words <= _GENERIC:
             return name
     return ""
 
@@ -116,21 +139,27 @@ def possible_place(heading: str) -> str:
     heading = heading[:HEADING_CHARS]
     if not mentions_stock(heading) or topic_of(heading) == "money":
         return ""
-    if (found := _SUFFIX.fullmatch(heading)) and not (
-        {*_words(found[1])} - _STOCK - _LINKS - PLACES
-    ):
-        name = (found[2] or found[3]).strip()
-    else:
-        words = [*_WORD.finditer(heading)]
-        kept = [at for at, each in enumerate(words) if heading_of(each[0]) not in _STOCK | _LINKS]
-        if not kept:
-            return ""
-        end = len(words) - 1 if mentions_stock(heading[: words[kept[0]].start()]) else kept[-1]
-        name = heading[words[kept[0]].start() : words[end].end()]
+    name = _qualifier(heading)
     if mentions_stock(name) or name.casefold() in _UNITS:
         return ""
+    # `Stock reserved` names no location, but returned or damaged goods often have their own.
     is_place = mentions_place(heading) or topic_of(name) in ("", "reversal")
     return name if is_place else ""
+
+
+def _qualifier(heading: str) -> str:
+    """Return the rest of a heading for stock, as written: `North` for `Stock at North`."""
+    match = _SUFFIX.fullmatch(heading)
+    if match and _GENERIC.issuperset(_words(match["start"])):
+        return (match["enclosed"] or match["key"]).strip()
+    words = list(_WORD.finditer(heading))
+    distinctive = [word for word in words if heading_of(word[0]) not in _STOCK_PHRASE]
+    if not distinctive:
+        return ""
+    start = distinctive[0].start()
+    if mentions_stock(heading[:start]):  # In `Stock Hall A`, the "a" belongs to the name.
+        return heading[start : words[-1].end()]
+    return heading[start : distinctive[-1].end()]
 
 
 def per_location(
@@ -144,17 +173,34 @@ def per_location(
     `known` holds the location of each column that is already read.
     """
     existing = {heading_of(name): name for name in locations}
-    starts = {label.partition(" ")[0] for label in labels}
+    has_prefix = _share_first_word(labels)
     names = dict(known or {})
     for label in labels:
-        name = existing_place(label, locations) or possible_place(label)
-        if not name and heading_of(label) in _STOCK:
-            name = MAIN
-        elif not name and len(starts) == 1 < len(labels) and not mentions_place(*starts):
-            name = label.partition(" ")[2]
-        names[label] = existing.get(heading_of(name or label), name or label)
+        name = _location_for(label, locations, has_prefix=has_prefix)
+        names[label] = existing.get(heading_of(name), name)
     if len(set(names.values())) < len(names):
         return []
-    columns = {label: f"{amount}@{name}" for label, name in names.items()}
-    shown = f"{', '.join(map(repr, names.values())):.200}"
-    return [answer(f"read one column per location ({shown})", columns=columns)]
+    text = Message(
+        "read one column per location ({locations:.200})",
+        locations=", ".join(map(repr, names.values())),
+    )
+    return [answer(text, columns={label: f"{amount}@{name}" for label, name in names.items()})]
+
+
+def _share_first_word(labels: Sequence[str]) -> bool:
+    """Return whether all headings start with one word, which is then an unknown word for stock."""
+    first_words = {label.partition(" ")[0] for label in labels}
+    if len(labels) < 2 or len(first_words) > 1:
+        return False
+    return not mentions_place(first_words.pop())  # `Depot 1` and `Depot 2` are whole names.
+
+
+def _location_for(label: str, locations: Sequence[str], *, has_prefix: bool) -> str:
+    """Return the location to suggest for a column. A plain `Stock` is the default location."""
+    if name := existing_place(label, locations) or possible_place(label):
+        return name
+    if heading_of(label) in _STOCK:
+        return MAIN
+    if has_prefix:
+        return label.partition(" ")[2] or label
+    return label

@@ -64,8 +64,10 @@ USUAL = """paid partiallypaid authorized processing complete completed fulfilled
 
 
 def meaning_of(text: str) -> Meaning | None:
+    """Return the meaning of a status in a cell, or None if it is unknown."""
     return MEANINGS.get(status_key(text))
 
 
 def meaning_of_flag(heading: str) -> Meaning | None:
+    """Return the meaning of a yes or a date under a heading such as `Refunded at`, or None."""
     return MEANINGS.get(flag_key(heading))

@@ -8,24 +8,28 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Literal
 
-from attrs import evolve, field, frozen
+from attrs import field, frozen
 
+from distinv._util.messages import Message
 from distinv.errors import ConfigError
 from distinv.files.suggesting.headings import matches
 from distinv.files.words import heading_of
 from distinv.layout import SkipRule
 
 
-def _options(text: str | None) -> Sequence[str]:
-    return () if text is None else tuple([heading_of(each) for each in text.split("|")])
+def _alternatives(text: str | None) -> Sequence[str]:
+    """Return the normalized headings in a text such as `Title | Titel`."""
+    if text is None:
+        return ()
+    return tuple(map(heading_of, text.split("|")))
 
 
 def _markers(texts: Sequence[str]) -> Sequence[Sequence[str]]:
-    return [_options(text) for text in texts]
+    return [_alternatives(text) for text in texts]
 
 
 def _columns(columns: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
-    return {column: _options(text) for column, text in columns.items()}
+    return {column: _alternatives(text) for column, text in columns.items()}
 
 
 @frozen(kw_only=True)
@@ -42,9 +46,9 @@ class System:
     A name that is not a role stands for a column that only `skip` refers to.
     """
     subject: Literal["stock", "orders"] = "stock"
-    ignored: Sequence[str] = field(default=None, converter=_options)
+    ignored: Sequence[str] = field(default=None, converter=_alternatives)
     """Headings that cannot change the result, although they may look as if they could."""
-    by_location: Sequence[str] = field(default=None, converter=_options)
+    by_location: Sequence[str] = field(default=None, converter=_alternatives)
     """Heading prefixes that are followed by a location name, as in `inventory_Harbour`.
 
     If a location has several columns, the first non-empty cell is used.
@@ -63,38 +67,76 @@ class System:
     def rules(self, labels: Mapping[str, Sequence[str]], *, has_amount: bool) -> Iterator[SkipRule]:
         """Yield the rules for a file. `labels` holds its headings for each column."""
         for rule in self.skip:
-            parts = rule.get("when", {}), rule.get("unless", {})
-            # A column that the file lacks is empty, but that alone is no reason to skip a row.
-            needed = {name for part in parts for name, words in part.items() if words}
-            when, unless = (
-                {
-                    label: tuple([word.strip() for word in words.split("|")])
-                    for name, words in part.items()
-                    for label in labels.get(name, ())
-                }
-                for part in parts
-            )
-            action = rule.get("action", "skip")
-            applies = (has_amount or rule.get("items")) and {*needed, *parts[1]} <= {*labels}
-            down, by = (
-                tuple([labels[name][0] for name in rule.get(key, ()) if name in labels])
-                for key in ("fill_down", "parent_by")
-            )
-            found = SkipRule(when=when, unless=unless, reason=rule["reason"], action=action)
-            if applies and (when or unless or len(by) == 2):
-                yield evolve(found, fill_down=down, parent_by=(by[0], by[1]) if by else None)
+            is_relevant = has_amount or rule.get("items")
+            if is_relevant and (skip_rule := _rule_for_file(rule, labels)):
+                yield skip_rule
 
     def wrote(self, headings: Collection[str]) -> bool:
         """Return whether these normalized headings are those of this format."""
-        codes = self.columns["sku"]
-        if not all(any(name in headings for name in each) for each in (*self.markers, codes)):
-            return False
-        # Some markers are everyday words, but a file that has its own SKU column is not an export.
-        groups = None if self.code_in == "brackets" else 1 if "sku" in headings else 2
-        others = [name for name in headings if name not in codes and name not in self.ignored]
-        roles = ("on_hand", "quantity", "location") if self.rest_are_locations else ()
-        has_sku = any(matches("sku", name, groups) for name in others)
-        return not has_sku and not any(matches(role, name) for role in roles for name in others)
+        for alternatives in (*self.markers, self.columns["sku"]):
+            if not any(name in headings for name in alternatives):
+                return False
+        return not self._has_foreign_columns(headings)
+
+    def _has_foreign_columns(self, headings: Collection[str]) -> bool:
+        """Return whether a file has a key column that this format would overlook or misread.
+
+        Some markers are everyday words, so a file that is no export can have them by chance.
+        """
+        if self.code_in == "brackets":
+            sku_groups = None  # Even a vague heading for a SKU is better than `Product`.
+        elif "sku" in headings:
+            sku_groups = 1  # Only another heading with "SKU" is a rival.
+        else:
+            sku_groups = 2  # So is one like `Item code`.
+        for name in headings:
+            if name in self.columns["sku"] or name in self.ignored:
+                continue
+            if matches("sku", name, sku_groups):
+                return True
+            if self.rest_are_locations and _is_quantity_or_location(name):
+                return True
+        return False
+
+
+def _is_quantity_or_location(heading: str) -> bool:
+    return any(matches(role, heading) for role in ("on_hand", "quantity", "location"))
+
+
+def _rule_for_file(rule: Mapping[str, Any], labels: Mapping[str, Sequence[str]]) -> SkipRule | None:
+    """Rewrite a system's rule with a file's headings. Return None if the file lacks its columns."""
+    when = rule.get("when", {})
+    unless = rule.get("unless", {})
+    # A column that the file lacks is empty, so a test for an empty cell can do without it.
+    required = {name for name, words in when.items() if words}.union(unless)
+    if not required.issubset(labels):
+        return None
+    parent_by = _first_labels(rule.get("parent_by", ()), labels)
+    skip_rule = SkipRule(
+        when=_words_by_label(when, labels),
+        unless=_words_by_label(unless, labels),
+        reason=rule["reason"],
+        action=rule.get("action", "skip"),
+        fill_down=_first_labels(rule.get("fill_down", ()), labels),
+        parent_by=(parent_by[0], parent_by[1]) if len(parent_by) == 2 else None,
+    )
+    return skip_rule if skip_rule.headings else None  # Without a test, it would match every row.
+
+
+def _words_by_label(
+    tests: Mapping[str, str], labels: Mapping[str, Sequence[str]]
+) -> dict[str, tuple[str, ...]]:
+    """Turn a system's `{"type": "a | b"}` into a file's `{"Product Type": ("a", "b")}`."""
+    words_by_label = {}
+    for name, words in tests.items():
+        for label in labels.get(name, ()):
+            words_by_label[label] = tuple([word.strip() for word in words.split("|")])
+    return words_by_label
+
+
+def _first_labels(names: Sequence[str], labels: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+    """Return the preferred heading of each of these columns that the file has."""
+    return tuple([labels[name][0] for name in names if name in labels])
 
 
 @cache
@@ -103,5 +145,8 @@ def systems() -> Sequence[System]:
     try:
         text = files(__package__).joinpath("systems.toml").read_text("utf-8")
     except FileNotFoundError as error:
-        raise ConfigError(f"{error}; package this program with distinv's data files") from None
-    return [System(**each) for each in tomllib.loads(text)["system"]]
+        problem = Message(
+            "{cause}; package this program with distinv's data files", cause=str(error)
+        )
+        raise ConfigError(problem) from None
+    return [System(**fields) for fields in tomllib.loads(text)["system"]]

@@ -139,18 +139,23 @@ _CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 def words_in(heading: str) -> list[str]:
-    return [heading_of(each) for each in _WORD.findall(_CAMEL.sub(" ", heading[:HEADING_CHARS]))]
+    """Return the normalized words of a heading, also of one like `packSize`, without numbers."""
+    spaced = _CAMEL.sub(" ", heading[:HEADING_CHARS])
+    return [heading_of(word) for word in _WORD.findall(spaced)]
 
 
 def names_lot(heading: str) -> bool:
     """Return whether a heading such as `Pallet ID` tells apart the parts of an item's stock."""
-    return not (LOTS | PACKS).isdisjoint([heading_of(heading), *words_in(heading)[:1]])
+    whole_and_first_word = [heading_of(heading), *words_in(heading)[:1]]
+    return any(name in LOTS or name in PACKS for name in whole_and_first_word)
 
 
 def is_lot_detail(heading: str) -> bool:
     """Return whether the parts of one lot may differ under this heading, on the same day."""
-    is_value = topic_of(heading) == "money" and not re.search("(?i)dat[aeu]|period", heading)
-    return is_value or bool(_LOT_DETAIL.search(heading_of(heading)))
+    if _LOT_DETAIL.search(heading_of(heading)):
+        return True
+    # A `Valuation date` suggests that the file lists the same stock on several days.
+    return topic_of(heading) == "money" and not re.search("(?i)dat[aeu]|period", heading)
 
 
 @lru_cache(2_048)
@@ -167,16 +172,35 @@ def topic_of(heading: str, only: Topic = "") -> Topic:
         return "count"
     if _PLACE.fullmatch(whole):
         return "place"
-    topic = next((topic for topic, stems in _STEMS if _has_stem(heading, stems)), None)
-    things = {*words_in(heading)[:-1]} - LOTS  # `Image count` does not count the stock.
-    return "other" if topic == "count" and "other" in map(topic_of, things) else topic or ""
+    return _topic_by_stems(heading)
+
+
+def _topic_by_stems(heading: str) -> Topic:
+    """Return the first topic in `_STEMS` that the heading mentions, or else ""."""
+    for topic, stems in _STEMS:
+        if not _has_stem(heading, stems):
+            continue
+        if topic == "count" and _counts_other_things(heading):
+            return "other"
+        return topic
+    return ""
+
+
+def _counts_other_things(heading: str) -> bool:
+    """Return whether a heading is like `Image count`. A `Shelf count` does count the stock."""
+    leading_words = words_in(heading)[:-1]
+    return any(word not in LOTS and topic_of(word) == "other" for word in leading_words)
 
 
 def _has_stem(heading: str, stems: str) -> bool:
-    whole, spaced = heading_of(heading), f" {' '.join(words_in(heading))} "
-    return any(
-        f" {stem.rstrip('_')} " in spaced
-        or (len(stem) == 4 and (f" {stem}" in spaced or f"{stem} " in spaced))
-        or (len(stem) > 4 and stem in whole)
-        for stem in stems.split()
-    )
+    """Return whether a heading has one of the stems. Short ones occur inside words by chance."""
+    whole = heading_of(heading)
+    spaced = f" {' '.join(words_in(heading))} "
+    for stem in stems.split():
+        if f" {stem.rstrip('_')} " in spaced:  # Any stem matches as a whole word.
+            return True
+        if len(stem) == 4 and (f" {stem}" in spaced or f"{stem} " in spaced):
+            return True
+        if len(stem) > 4 and stem in whole:
+            return True
+    return False
