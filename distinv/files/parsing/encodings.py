@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any, NamedTuple, TextIO
 
 from attrs import frozen
 
+from distinv._util.messages import Message, text_of
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.questions import answer, asking
 from distinv.model import Question
@@ -26,6 +27,7 @@ _BOMS = (
 _SPREADSHEETS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 """Magic numbers of the container formats that workbooks use."""
 _CHUNK_BYTES = 1 << 20
+_START_BYTES = 4_096
 _NOT_FOR_FILES = ("idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape", "utf-7")
 """Python codecs that are rejected because they take quadratic time or produce lone surrogates."""
 _SUPERSETS = {
@@ -38,26 +40,26 @@ _SUPERSETS = {
 }
 """Encodings whose names are commonly used for a Windows code page with more characters."""
 _CANDIDATES = {
-    "cp1252": "Western European",
-    "cp1250": "Central European",
-    "cp1251": "Cyrillic",
-    "cp932": "Japanese",
-    "gb18030": "Simplified Chinese",
-    "cp950": "Traditional Chinese",
-    "cp949": "Korean",
-    "cp850": "Western European DOS",
-    "mac_roman": "Western European Mac",
-    "cp1254": "Turkish",
-    "cp1253": "Greek",
-    "cp1257": "Baltic",
-    "cp1255": "Hebrew",
-    "cp1256": "Arabic",
-    "cp874": "Thai",
-    "cp852": "Central European DOS",
-    "cp866": "Cyrillic DOS",
-    "euc_jp": "Japanese Unix",
-    "iso8859_2": "Central European Unix",
-    "koi8_r": "Cyrillic Unix",
+    "cp1252": Message("Western European"),
+    "cp1250": Message("Central European"),
+    "cp1251": Message("Cyrillic"),
+    "cp932": Message("Japanese"),
+    "gb18030": Message("Simplified Chinese"),
+    "cp950": Message("Traditional Chinese"),
+    "cp949": Message("Korean"),
+    "cp850": Message("Western European DOS"),
+    "mac_roman": Message("Western European Mac"),
+    "cp1254": Message("Turkish"),
+    "cp1253": Message("Greek"),
+    "cp1257": Message("Baltic"),
+    "cp1255": Message("Hebrew"),
+    "cp1256": Message("Arabic"),
+    "cp874": Message("Thai"),
+    "cp852": Message("Central European DOS"),
+    "cp866": Message("Cyrillic DOS"),
+    "euc_jp": Message("Japanese Unix"),
+    "iso8859_2": Message("Central European Unix"),
+    "koi8_r": Message("Cyrillic Unix"),
 }
 """The encodings that are guessed or offered, with the most common first."""
 _CHARDET_NAMES = {"big5hkscs": "cp950", "euc_jis_2004": "euc_jp"}
@@ -92,6 +94,15 @@ _EASTERN = re.compile(
 _KANA = re.compile(r"[ぁ-ヿ]{2}")
 """Matches Japanese syllables, which text in other encodings hardly ever yields in pairs."""
 _UTF8 = re.compile(rb"[\xc3\xc4\xc5][\x80-\xbf]|\xe2[\x80-\xbf]{2}")
+"""Matches accented letters and punctuation in UTF-8."""
+
+
+class _Undecodable(NamedTuple):
+    """The first line of a file that is not valid in some encoding."""
+
+    line: int
+    sample: bytes
+    """A part of the file that starts with this line."""
 
 
 @frozen
@@ -113,41 +124,63 @@ def inspect_file(path: Path, purpose: str, encoding: str | None, *, guess: bool 
 
     Raises InvalidRequest if the file is unreadable or its encoding cannot be determined.
     """
-    given, note = None if encoding is None else _codec_name(encoding), ""
+    given = None if encoding is None else _codec_name(encoding)
     try:
-        with path.open("rb") as file:
-            if not file.seekable():
-                raise InvalidRequest(
-                    f"{str(path)!r} can be read only once, but an import must read it several "
-                    "times; save it to a regular file first"
-                )
-            start = file.read(_CHUNK_BYTES)
-            digest = hashlib.file_digest(file, lambda: hashlib.sha256(start))
-        digest.update(purpose.encode())
+        start, digest = _start_and_digest(path, purpose)
         if start.startswith(_SPREADSHEETS):
-            return Content("", digest.hexdigest())
-        encoding = _evident_encoding(start[:4096], given)
+            return Content("", digest)
+        encoding = _evident_encoding(start[:_START_BYTES], given)
         if encoding in _SUPERSETS and _first_error(path, encoding):
             encoding = _SUPERSETS[encoding]
-        invalid = None if encoding else _first_error(path, "utf-8")
-    except (OSError, ValueError) as error:  # The name may contain a NUL or a lone surrogate.
-        cause = getattr(error, "strerror", error)
-        raise InvalidRequest(f"cannot read {str(path)!r}: {cause}") from None
-    if invalid:
-        encoding, note = legacy_encoding(invalid[1], None, start=start, guess=guess)
+        not_utf8 = None if encoding else _first_error(path, "utf-8")
+    except OSError as error:
+        raise _cannot_read(path, error.strerror) from None
+    except ValueError as error:  # The name may contain a NUL or a lone surrogate.
+        raise _cannot_read(path, text_of(error)) from None
+    note = ""
+    if not_utf8:
+        encoding, note = legacy_encoding(not_utf8.sample, None, start=start, guess=guess)
     encoding = encoding or "utf-8"
-    return Content(encoding, digest.hexdigest(), start[:4096].decode(encoding, "replace"), note)
+    return Content(encoding, digest, start[:_START_BYTES].decode(encoding, "replace"), note)
+
+
+def _start_and_digest(path: Path, purpose: str) -> tuple[bytes, str]:
+    """Return the first bytes of a file and `Content.digest`. Raises InvalidRequest for a pipe."""
+    with path.open("rb") as file:
+        if not file.seekable():
+            raise InvalidRequest(
+                Message(
+                    "{path!r} can be read only once, but an import must read it several "
+                    "times; save it to a regular file first",
+                    path=str(path),
+                )
+            )
+        start = file.read(_CHUNK_BYTES)
+        digest = hashlib.file_digest(file, lambda: hashlib.sha256(start))
+    digest.update(purpose.encode())
+    return start, digest.hexdigest()
+
+
+def _cannot_read(path: Path, cause: str | None) -> InvalidRequest:
+    return InvalidRequest(Message("cannot read {path!r}: {cause}", path=str(path), cause=cause))
 
 
 def _codec_name(encoding: str) -> str:
-    """Check an encoding, and return a name for it that Python knows."""
+    """Return Python's name for an encoding that the user gave. Raises InvalidRequest."""
     with suppress(LookupError, ValueError, TypeError):
-        name = re.sub(r"(?i)^windows-?", "cp", re.sub(r"(?i)31j$", "932", encoding))
-        if (codec := codecs.lookup(name).name) not in _NOT_FOR_FILES:
+        # Python knows some code pages only as `cp…`: Windows-31J is cp932, Windows-874 is cp874.
+        name = re.sub(r"(?i)31j$", "932", encoding)
+        name = re.sub(r"(?i)^windows-?", "cp", name)
+        codec = codecs.lookup(name).name
+        if codec not in _NOT_FOR_FILES:
             TextIOWrapper(BytesIO(), codec).close()  # This rejects codecs such as base64.
             return codec
     raise InvalidRequest(
-        f"unsupported encoding {encoding!r:.60}; use an encoding such as utf-8, cp1252 or utf-16"
+        Message(
+            "unsupported encoding {encoding!r:.60}; use an encoding such as utf-8, cp1252 or "
+            "utf-16",
+            encoding=encoding,
+        )
     )
 
 
@@ -159,29 +192,38 @@ def open_text(path: Path, encoding: str, newline: str | None = None) -> Iterator
             with path.open(encoding=encoding, newline=newline) as file:
                 yield file
         except UnicodeError:
-            line, sample = _first_error(path, encoding) or (1, b"")
-            cause = f"the file is not in the encoding {encoding!r}: line {line} cannot be decoded"
-            raise _which_encoding(cause, sample) from None
+            found = _first_error(path, encoding) or _Undecodable(1, b"")
+            cause = Message(
+                "the file is not in the encoding {encoding!r}: line {line} cannot be decoded",
+                encoding=encoding,
+                line=found.line,
+            )
+            raise _which_encoding(cause, found.sample) from None
     except OSError as error:
-        raise InvalidRequest(f"cannot read {str(path)!r}: {error.strerror}") from None
+        raise _cannot_read(path, error.strerror) from None
 
 
 def is_valid(path: Path, encoding: str) -> bool:
+    """Return whether a whole file can be decoded. A pipe is not tried, as that would drain it."""
     with suppress(OSError, ValueError):
         return path.is_file() and _first_error(path, encoding) is None
     return False
 
 
-def _first_error(path: Path, encoding: str) -> tuple[int, bytes] | None:
-    """Return the number of the first undecodable line, and a sample that starts with that line."""
-    decoder, line = codecs.getincrementaldecoder(encoding)(), 1
+def _first_error(path: Path, encoding: str) -> _Undecodable | None:
+    """Find the first line that cannot be decoded, without loading the whole file."""
+    decoder = codecs.getincrementaldecoder(encoding)()
+    line = 1
     with path.open("rb") as file:
+        # Each chunk is extended to the end of its line, so that a sample has whole characters.
         while chunk := file.read(_CHUNK_BYTES) + file.readline(_CHUNK_BYTES):
             try:
-                line += decoder.decode(chunk, final=not file.peek(1)).count("\n")
+                text = decoder.decode(chunk, final=not file.peek(1))
             except UnicodeError as error:
                 valid = chunk[: getattr(error, "start", 0)]
-                return line + valid.count(b"\n"), chunk[valid.rfind(b"\n") + 1 :]
+                line_start = valid.rfind(b"\n") + 1
+                return _Undecodable(line + valid.count(b"\n"), chunk[line_start:])
+            line += text.count("\n")
     return None
 
 
@@ -190,57 +232,86 @@ def _evident_encoding(start: bytes, given: str | None) -> str | None:
     for bom, name in _BOMS:
         if start.startswith(bom):
             return name
-    zeros = start[0::2].count(0), start[1::2].count(0)
-    # In UTF-16, ASCII characters have a zero byte.
-    if given in (None, "utf-16") and max(zeros) > len(start) // 20:
-        return "utf-16-be" if zeros[0] > zeros[1] else "utf-16-le"
+    # In UTF-16, ASCII characters have a zero byte, whose position shows the byte order.
+    even_zeros = start[0::2].count(0)
+    odd_zeros = start[1::2].count(0)
+    if given in (None, "utf-16") and max(even_zeros, odd_zeros) > len(start) // 20:
+        return "utf-16-be" if even_zeros > odd_zeros else "utf-16-le"
     return given
 
 
 def legacy_encoding(
     sample: bytes, given: str | None, *, start: bytes = b"", guess: bool = True
 ) -> tuple[str, str]:
-    """Return the encoding of a sample, and a note if it was guessed. Raises AnswerNeeded."""
+    """Return the encoding of a sample that is not UTF-8, and a note if it was guessed.
+
+    `start` is the beginning of the same file. Raises AnswerNeeded if the `given` encoding does not
+    fit, or if no guess is safe or allowed.
+    """
     if given:
-        if not _decoded(sample, encoding := _codec_name(given)):
-            raise _which_encoding(f"the file is not in the encoding {encoding!r}", sample)
+        encoding = _codec_name(given)
+        if not _decoded(sample, encoding):
+            cause = Message("the file is not in the encoding {encoding!r}", encoding=encoding)
+            raise _which_encoding(cause, sample)
         return encoding, ""
-    if not guess or not (encoding := _guess(sample, start + sample)):
-        cause = "the file is not valid UTF-8, and its encoding cannot be detected"
+    encoding = _guess(sample, start + sample) if guess else ""
+    if not encoding:
+        cause = Message("the file is not valid UTF-8, and its encoding cannot be detected")
         raise _which_encoding(cause, sample)
-    word = _example(_decoded(sample, encoding))
-    name = "Windows-1252" if encoding == "cp1252" else encoding
-    return encoding, f"read as {name}; check that this word was decoded correctly: {word}"
+    note = Message(
+        "read as {encoding}; check that this word was decoded correctly: {word}",
+        encoding="Windows-1252" if encoding == "cp1252" else encoding,
+        word=_example(_decoded(sample, encoding)),
+    )
+    return encoding, note
 
 
 def _guess(sample: bytes, context: bytes) -> str:
     """Return the likely encoding of a sample, or "". `context` is more of the same file."""
     scores = _scores(sample)
-    best, second, *_ = *scores.values(), 0, 0
-    has_utf8 = any(_decoded(line, "utf-8") for line in context.splitlines() if not line.isascii())
+    best, second = [*scores.values(), 0, 0][:2]
     # A word or two give scores near zero, whose order means little.
-    if best > 0.1 + second and not has_utf8:
+    has_clear_winner = best > second + 0.1
+    # No code page is right for a file of which some lines are in UTF-8.
+    is_mixed = any(_decoded(line, "utf-8") for line in context.splitlines() if not line.isascii())
+    if has_clear_winner and not is_mixed:
         return next(iter(scores))
     # These two encodings are recognized without chardet, and in a single word.
     if _KANA.search(_decoded(sample, "cp932")):
         return "cp932"
-    words = _WORD.findall(text := _decoded(sample, "cp1252"))
-    is_odd = any(map(_NOT_WESTERN.search, words)) or _EASTERN.search(text) or _UTF8.search(context)
-    rival = max(scores.get(at, 0) for at in ("cp1250", "cp1254", "cp1257"))
-    is_beaten = rival > 0.03 + 2 * scores.get("cp1252", 0)
-    return "cp1252" if _WESTERN.search(text) and not is_odd and not is_beaten else ""
+    if _is_western(sample, scores) and not _UTF8.search(context):
+        return "cp1252"
+    return ""
+
+
+def _is_western(sample: bytes, scores: dict[str, float]) -> bool:
+    """Return whether a sample makes sense in Windows-1252, which decodes almost any bytes."""
+    text = _decoded(sample, "cp1252")
+    if any(map(_NOT_WESTERN.search, _WORD.findall(text))) or _EASTERN.search(text):
+        return False
+    # The other Latin code pages give plausible letters too, so chardet has a veto.
+    best_rival = max(scores.get(encoding, 0) for encoding in ("cp1250", "cp1254", "cp1257"))
+    if best_rival > 0.03 + 2 * scores.get("cp1252", 0):
+        return False
+    return bool(_WESTERN.search(text))
 
 
 def misreadings(name: str) -> list[str]:
-    """Return what a name becomes if its code page is mistaken for Windows-1252."""
-    encoded = [] if name.isascii() else [name.encode(each, "replace") for each in _CANDIDATES]
+    """Return what a name becomes if its code page is mistaken for Windows-1252.
+
+    An import can thus recognize a garbled SKU or location, instead of creating it as a new one.
+    """
+    if name.isascii():
+        return []
+    encoded = [name.encode(encoding, "replace") for encoding in _CANDIDATES]
     return [data.decode("cp1252", "replace") for data in encoded if not data.isascii()]
 
 
 def _example(text: str) -> str:
-    """Return the longest of the first words that are not ASCII."""
-    word: str = max(_WORD.findall(text[:2_000]) or _WORD.findall(text)[:1] or [""], key=len)
-    return "".join(filter(str.isprintable, word[:40]))
+    """Return a long word that is not ASCII, by which a person can judge the encoding."""
+    words: list[str] = _WORD.findall(text[:2_000]) or _WORD.findall(text)[:1]
+    longest = max(words, key=len, default="")
+    return "".join(filter(str.isprintable, longest[:40]))
 
 
 def _decoded(sample: bytes, encoding: str) -> str:
@@ -253,33 +324,56 @@ def _decoded(sample: bytes, encoding: str) -> str:
 
 
 def _scores(sample: bytes) -> dict[str, float]:
-    """Return one encoding for each reading of a sample, ordered by chardet's confidence or 0."""
-    cells = b" ".join([at for at in re.split(rb'[\n\t;,"]', sample) if not at.isascii()])
-    found: dict[str, float] = {}
+    """Return the encodings that can decode a sample, with chardet's confidence, best first.
+
+    Encodings that give the same text are no rivals. They appear once, under the most common name
+    and with the best confidence.
+    """
+    confidences = _confidences(sample)
+    texts: dict[str, str] = {}
+    name_by_text: dict[str, str] = {}
+    for encoding in _CANDIDATES:
+        if text := _decoded(sample, encoding):
+            texts[encoding] = text
+            name_by_text.setdefault(text, encoding)
+    scores: dict[str, float] = {}
+    for encoding in sorted(texts, key=lambda encoding: -confidences.get(encoding, 0)):
+        name = name_by_text[texts[encoding]]
+        scores.setdefault(name, confidences.get(encoding, 0))
+    return scores
+
+
+def _confidences(sample: bytes) -> dict[str, float]:
+    """Return chardet's confidence in each encoding, or nothing if chardet is not installed."""
+    # Numbers and ASCII codes would dilute the evidence.
+    cells = [cell for cell in re.split(rb'[\n\t;,"]', sample) if not cell.isascii()]
+    if not cells:
+        return {}
+    confidences: dict[str, float] = {}
     with suppress(ImportError, TypeError):  # Older versions lack these options.
         from chardet import detect_all
 
         options: Any = {"compat_names": False, "include_encodings": _CANDIDATES}
-        for each in detect_all(cells, True, **options) if cells else ():
-            name = str(each["encoding"]).replace("-", "_")
-            found[_CHARDET_NAMES.get(name, name)] = each["confidence"]
-    texts = {name: text for name in _CANDIDATES if (text := _decoded(sample, name))}
-    commonest = {text: name for name, text in reversed(texts.items())}
-    scores: dict[str, float] = {}
-    for name in sorted(texts, key=lambda at: -found.get(at, 0)):
-        scores.setdefault(commonest[texts[name]], found.get(name, 0))
-    return scores
+        for result in detect_all(b" ".join(cells), ignore_threshold=True, **options):
+            name = str(result["encoding"]).replace("-", "_")
+            confidences[_CHARDET_NAMES.get(name, name)] = result["confidence"]
+    return confidences
 
 
 def _which_encoding(cause: str, sample: bytes) -> AnswerNeeded:
     """Ask for the encoding, showing a word of the sample in each encoding that can decode it."""
     scores = _scores(sample)
-    readings = [(name, text) for name in ("utf-8", *scores) if (text := _decoded(sample, name))]
-    if not any(scores.values()):
-        readings.sort(key=lambda each: bool(_NOT_WESTERN.search(each[1])))
-    answers = [
-        answer(f"read it as {_CANDIDATES.get(name, 'Unicode')} ({_example(text)})", encoding=name)
-        for name, text in readings
-    ]
-    text = f'{cause}. Save it as "CSV UTF-8", or choose the encoding that shows its text correctly'
+    texts = {encoding: _decoded(sample, encoding) for encoding in ("utf-8", *scores)}
+    offered = [encoding for encoding, text in texts.items() if text]
+    if not any(scores.values()):  # Without a ranking, at least put garbled readings last.
+        offered.sort(key=lambda encoding: bool(_NOT_WESTERN.search(texts[encoding])))
+    answers = []
+    for encoding in offered:
+        name = _CANDIDATES.get(encoding, "Unicode")
+        label = Message("read it as {name} ({word})", name=name, word=_example(texts[encoding]))
+        answers.append(answer(label, encoding=encoding))
+    text = Message(
+        '{cause}. Save it as "CSV UTF-8", or choose the encoding that shows its text correctly',
+        cause=cause,
+    )
     return asking(Question("encoding", "", text, tuple(answers)))

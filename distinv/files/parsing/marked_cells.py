@@ -6,8 +6,10 @@ A reader marks such cells. Whether a mark matters depends on the column, which `
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any, Self
 
+from distinv._util.messages import Message
 from distinv.files.words import words_of
 
 ERRORS = words_of(
@@ -25,6 +27,7 @@ class Unreadable(str):
     """A cell whose value is unknown. The text is what a spreadsheet would show."""
 
     problem: str
+    """The rest of a sentence that starts with the name of the column."""
 
     def __new__(cls, text: str, problem: str = "") -> Self:
         cell = super().__new__(cls, text)
@@ -44,34 +47,44 @@ class Merged(str):
 
     def __new__(cls, value: Any, *, is_beside: bool = False) -> Self:
         cell = super().__new__(cls, "" if is_beside else value)
-        cell.value, cell.is_beside = value, is_beside
+        cell.value = value
+        cell.is_beside = is_beside
         return cell
 
 
+@lru_cache(64)  # A whole column often holds the same error.
 def error_cell(text: str) -> Unreadable:
-    return Unreadable(
-        text, f"holds the spreadsheet error {text:.20}; correct the formula or enter the value"
+    """Return the mark for a spreadsheet error, such as `#REF!`."""
+    problem = Message(
+        "holds the spreadsheet error {text:.20}; correct the formula or enter the value", text=text
     )
+    return Unreadable(text, problem)
 
 
 def long_number(number: float) -> Unreadable:
+    """Return the mark for a number, typically a long code, whose last digits have been lost."""
     text = f"{number:.14E}"
-    return Unreadable(
-        text,
-        f"holds a number of more than 15 digits, which the spreadsheet has rounded to {text}; "
+    problem = Message(
+        "holds a number of more than 15 digits, which the spreadsheet has rounded to {text}; "
         "format the column as text, and enter the values again",
+        text=text,
     )
+    return Unreadable(text, problem)
 
 
 UNSAVED_FORMULA = Unreadable(
     "#N/A",
-    "holds a formula that has not been calculated; open the file in a spreadsheet program, "
-    "recalculate it and save it",
+    Message(
+        "holds a formula that has not been calculated; open the file in a spreadsheet program, "
+        "recalculate it and save it"
+    ),
 )
 _SHARED_NUMBER = Unreadable(
     "#N/A",
-    "is part of a merged cell, so it is unclear which line or column the number belongs to; "
-    "unmerge the cell, and enter each number separately",
+    Message(
+        "is part of a merged cell, so it is unclear which line or column the number belongs to; "
+        "unmerge the cell, and enter each number separately"
+    ),
 )
 
 
@@ -96,39 +109,79 @@ def settle(
         The cells, and an error message if an unknown value can change the result. There are no
         cells if the row says nothing, for example if it only continues the row above.
     """
-    from distinv.files.reading.cell_formats import is_total  # The loader does not need this.
-
+    own_cells = [
+        cell for column, cell in enumerate(cells) if column in used and type(cell) is not Merged
+    ]
+    if all(cell == "" for cell in own_cells):
+        return [], ""
     plain: list[Any] = []
     unknown: dict[int, Unreadable] = {}
-    has_own = False
-    for at, cell in enumerate(cells):
-        is_own = type(cell) is not Merged
-        if not is_own:
-            cell = _uncovered(cell, is_quantity=used.get(at) in (amount, *_QUANTITIES))
-        if type(cell) is str and cell in ERRORS and not is_literal:
-            cell = error_cell(cell)
-        has_own = has_own or (is_own and at in used and cell != "")
-        if type(cell) is Unreadable and amount and used.get(at) in DETAILS:
-            cell = str(cell)
-        if type(cell) is Unreadable and at in used:
-            unknown[at] = cell
-        plain.append("" if type(cell) is Unreadable else cell)
-    filled = {name for at, name in used.items() if at < len(plain) and plain[at] != ""}
-    stated = filled | {used[at] for at in unknown}
-    is_sum = any(is_total(str(plain[at])) for at in used if at < len(plain) and used[at] == "sku")
-    # Formulas are often copied down past the table, and a total is often a formula.
-    is_idle = is_sum or "sku" not in stated or (amount and amount not in stated)
-    if not has_own or (is_idle and not filled):
-        return [], ""
-    if is_idle or not unknown:
-        return plain, ""
-    at = min(unknown)
-    return plain, f"column {headings[at]!r:.60} {unknown[at].problem}"
+    for column, cell in enumerate(cells):
+        value = _value_of(cell, used.get(column), amount, is_literal=is_literal)
+        if type(value) is Unreadable:
+            if column in used:
+                unknown[column] = value
+            value = ""
+        plain.append(value)
+    filled = {column: value for column, value in enumerate(plain) if column in used and value != ""}
+    if _books_nothing(filled, unknown, used, amount):
+        # Formulas are often copied down past the table, and a total is often a formula.
+        return (plain if filled else []), ""
+    return plain, _first_problem(unknown, headings)
+
+
+def _value_of(cell: Any, role: str | None, amount: str, *, is_literal: bool) -> Any:
+    """Return what a cell means in a column with this role: a plain value, or an `Unreadable`."""
+    if type(cell) is Merged:
+        cell = _uncovered(cell, is_quantity=role in (amount, *_QUANTITIES))
+    if type(cell) is str and cell in ERRORS and not is_literal:
+        cell = error_cell(cell)
+    if type(cell) is Unreadable and amount and role in DETAILS:
+        return str(cell)  # A broken name or barcode must not cost the line its quantity.
+    return cell
+
+
+def _books_nothing(
+    filled: Mapping[int, Any],
+    unknown: Mapping[int, Unreadable],
+    used: Mapping[int, str],
+    amount: str,
+) -> bool:
+    """Return whether a row is a total, or lacks a SKU or quantity whatever its unknown cells hold.
+
+    All three mappings are keyed by the position of the column.
+    """
+    from distinv.files.reading.cell_formats import is_total  # The loader does not need this.
+
+    for column, value in filled.items():
+        if used[column] == "sku" and is_total(str(value)):
+            return True
+    stated_roles = {used[column] for column in (*filled, *unknown)}
+    if amount and amount not in stated_roles:
+        return True
+    return "sku" not in stated_roles
+
+
+def _first_problem(unknown: Mapping[int, Unreadable], headings: Sequence[str]) -> str:
+    """Return the error message for the leftmost unknown cell, or "" if there is none."""
+    if not unknown:
+        return ""
+    column = min(unknown)
+    return Message(
+        "column {heading!r:.60} {problem}",
+        heading=headings[column],
+        problem=unknown[column].problem,
+    )
 
 
 def _uncovered(cell: Merged, *, is_quantity: bool) -> Any:
+    """Return the value that a merged cell gives to a cell that it covers.
+
+    A SKU or location applies to every row that it spans. A quantity would be booked several times.
+    """
     text = str(cell.value)
-    if cell.is_beside and (not is_quantity or any(map(str.isalpha, text))):
+    has_letters = any(map(str.isalpha, text))
+    if cell.is_beside and (has_letters or not is_quantity):
         return ""  # This is a title or a remark that spans several columns.
     if is_quantity and any(map(str.isdigit, text)):
         return _SHARED_NUMBER

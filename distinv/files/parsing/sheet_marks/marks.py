@@ -1,0 +1,44 @@
+"""The errors, merged cells and hidden rows of a sheet.
+
+Calamine, which reads the values, does not report these. Rows and columns count from 0.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from distinv.files.parsing.marked_cells import Unreadable, error_cell
+
+_ERROR_CODES = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#NAME?", 36: "#NUM!"}
+
+
+class MergedArea(NamedTuple):
+    """The extent of a merged cell. The fields are in the order of the binary formats."""
+
+    first_row: int
+    last_row: int
+    first_column: int
+    last_column: int
+
+
+class Marks:
+    """The special cells and rows of one sheet."""
+
+    def __init__(self) -> None:
+        self.unreadable: defaultdict[int, dict[int, Unreadable]] = defaultdict(dict)
+        """Unreadable cells by row and column."""
+        self.merged: defaultdict[int, list[MergedArea]] = defaultdict(list)
+        """The merged cells that begin in each row."""
+        self.hidden: list[range] = []
+        """Rows that are hidden or filtered out."""
+
+    def add_error(self, row: int, column: int, code: int) -> None:
+        """Record an error by the number that xls and xlsb store for it."""
+        self.unreadable[row][column] = error_cell(_ERROR_CODES.get(code, "#N/A"))
+
+    def add_merged(self, area: MergedArea) -> None:
+        self.merged[area.first_row].append(area)
+
+    def hide(self, row: int) -> None:
+        self.hidden.append(range(row, row + 1))
