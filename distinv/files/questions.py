@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 
 from attrs import evolve
 
+from distinv._util.messages import Message, join_messages
 from distinv.errors import AnswerNeeded, InvalidQuantity
 from distinv.model import Answer, ImportReport, Question
 
@@ -28,6 +29,7 @@ class UnclearQuantity(AnswerNeeded, InvalidQuantity):
 
     @classmethod
     def of(cls, question: Question) -> UnclearQuantity:
+        """Return the error that asks this question."""
         return cls(explain([question]), questions=(question,))
 
 
@@ -43,18 +45,18 @@ def asking(*questions: Question) -> AnswerNeeded:
 
 def respelled(question: Question, spell: Spelling) -> Question:
     """Return the question with its answers in the terms of another interface."""
-    answers = [evolve(each, usage=spell(each.options)) for each in question.answers]
+    answers = [evolve(offered, usage=spell(offered.options)) for offered in question.answers]
     return evolve(question, answers=tuple(answers))
 
 
 def respelled_report(report: ImportReport, spell: Spelling) -> ImportReport:
     """Return the report with all its advice in the terms of another interface."""
     errors = list(report.errors)
-    for at, error in enumerate(errors):
+    for index, error in enumerate(errors):
         if error.question is not None:
             question = respelled(error.question, spell)
-            errors[at] = evolve(error, message=explain([question]), question=question)
-    questions = [respelled(each, spell) for each in report.questions]
+            errors[index] = evolve(error, message=explain([question]), question=question)
+    questions = [respelled(question, spell) for question in report.questions]
     return evolve(report, errors=tuple(errors), questions=tuple(questions))
 
 
@@ -63,15 +65,21 @@ def explain(questions: Iterable[Question]) -> str:
     asked = list(questions)
     lines = [_explain(question) for question in asked[:QUESTIONS_SHOWN]]
     if len(asked) > len(lines):
-        lines.append(f"There are {len(asked) - len(lines)} more questions.")
-    return "\n".join(lines)
+        lines.append(Message("There are {count} more questions.", count=len(asked) - len(lines)))
+    return join_messages("\n", lines)
 
 
 def _explain(question: Question) -> str:
+    """Return the cause, followed by a sentence that says which option gives each answer.
+
+    The result is English only. The page has no options, and shows the question's parts instead.
+    """
     if not question.answers:
         return question.text
-    ways = [f"{each.label} with `{each.usage}`" for each in question.answers[:ANSWERS_SHOWN]]
-    if len(question.answers) > len(ways):
-        ways.append(f"choose one of {len(question.answers) - len(ways)} similar answers")
+    shown = question.answers[:ANSWERS_SHOWN]
+    ways = [f"{offered.label} with `{offered.usage}`" for offered in shown]
+    if omitted := len(question.answers) - len(shown):
+        ways.append(f"choose one of {omitted} similar answers")
     advice = "; or ".join(ways)
-    return f"{question.text.removesuffix('.')}. {advice[0].upper()}{advice[1:]}."
+    cause = question.text.removesuffix(".")
+    return f"{cause}. {advice[0].upper()}{advice[1:]}."

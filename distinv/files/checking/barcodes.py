@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.marked_cells import ERRORS
 from distinv.files.reading.cell_formats import clean, describe_damage, is_blank
@@ -37,40 +38,63 @@ def barcodes_in(cells: Any, *, is_literal: bool) -> list[str] | None:
 
 
 def _split(cell: Any, *, is_literal: bool) -> list[str] | None:
+    """Return the barcodes in one cell, which holds either a JSON list or separated codes.
+
+    A cell without codes gives None, which keeps an item's barcodes. Only `[]` removes them.
+    """
     if isinstance(cell, str) and cell.lstrip().startswith("["):
         with suppress(ValueError, RecursionError):
             cell = json.loads(cell)
-    if isinstance(cell, list) and all(type(each) in (str, int) for each in cell):
-        return [str(each) for each in cell]
+    if isinstance(cell, list) and all(type(code) in (str, int) for code in cell):
+        return [str(code) for code in cell]
     if type(cell) not in (str, int, float):
-        raise InvalidRequest(f"a barcode must be text, not {cell!r:.60}")
+        raise InvalidRequest(Message("a barcode must be text, not {cell!r:.60}", cell=cell))
     text = str(cell).strip() if is_literal else clean(str(cell))
     _check_undamaged(text)  # The comma in 4,00638E+12 separates nothing.
     codes = []
-    for part in map(str.strip, _SEPARATOR.split(text)):
-        words = part.split()
-        if all(map(_GTIN.fullmatch, words)):
-            codes += words
-        elif (len(part) > 14 or not part.isdigit()) and (gtin := gtin_of(part)):
-            codes.append(gtin)
-        elif not is_blank(part) and not _PLACEHOLDER.fullmatch(part):
-            codes.append(part.partition(".")[0] if _WHOLE_FLOAT.fullmatch(part) else part)
-    for code in codes:
-        _check_undamaged(code)
-    return [code for code in codes if code.strip("0")] or None
+    for part in _SEPARATOR.split(text):
+        for code in _codes_in(part.strip()):
+            _check_undamaged(code)
+            if code.strip("0"):  # A code of only zeros is a placeholder.
+                codes.append(code)
+    return codes or None
+
+
+def _codes_in(part: str) -> list[str]:
+    """Return the barcodes in the text between two separators, as a scanner would read them."""
+    words = part.split()
+    if all(map(_GTIN.fullmatch, words)):
+        return words  # Spaces separate only GTINs, since other codes may contain spaces.
+    is_bare_number = part.isdigit() and len(part) <= 14
+    if not is_bare_number and (gtin := gtin_of(part)):
+        return [gtin]  # The text is, for example, a hyphenated ISBN or a GS1 code with a lot.
+    if is_blank(part) or _PLACEHOLDER.fullmatch(part):
+        return []
+    if _WHOLE_FLOAT.fullmatch(part):
+        return [part.partition(".")[0]]
+    return [part]
 
 
 def _check_undamaged(code: str) -> None:
-    is_rounded = _ROUNDED.fullmatch(code) and code.strip("0") and not has_check_digit(code)
-    if is_rounded or code in ERRORS or (describe_damage(code) and not _WHOLE_FLOAT.fullmatch(code)):
+    """Raise InvalidRequest if a spreadsheet has changed a code so that it cannot be recovered."""
+    if _WHOLE_FLOAT.fullmatch(code):
+        return  # An appended ".0" loses no digits.
+    is_rounded = _ROUNDED.fullmatch(code) and not has_check_digit(code)
+    if is_rounded or code in ERRORS or describe_damage(code):
         raise InvalidRequest(
-            f"the spreadsheet program has damaged the barcode {code!r:.60}. Format the column as "
-            "text, enter the barcodes again, and save the file"
+            Message(
+                "the spreadsheet program has damaged the barcode {code!r:.60}. Format the column "
+                "as text, enter the barcodes again, and save the file",
+                code=code,
+            )
         )
 
 
 def cell_of(barcodes: Sequence[str]) -> str:
-    """Return a cell that `barcodes_in` reads as exactly these barcodes."""
+    """Return a cell for an export, which `barcodes_in` reads as exactly these barcodes.
+
+    The cell is `a|b` if that survives an import, and otherwise a JSON list.
+    """
     text = "|".join(barcodes)
     with suppress(InvalidRequest):
         if not barcodes or barcodes_in(text, is_literal=False) == [*barcodes]:
@@ -84,11 +108,15 @@ class CodeLookup:
     def __init__(self, codes: Sequence[str]) -> None:
         """`codes` are the file's codes that are not the SKU of any item."""
         self._codes = codes
-        self._owners: dict[str, list[str]] = {at: [] for code in codes for at in spellings(code)}
-        self._has_barcodes = self._has_gtin_skus = False
+        self._owners: dict[str, list[str]] = {
+            spelling: [] for code in codes for spelling in spellings(code)
+        }
+        """The SKUs of the items that have each spelling of the codes as a barcode."""
+        self._has_barcodes = False
+        self._has_gtin_skus = False
 
     def note(self, items: Iterable[ItemRow]) -> None:
-        """Search a part of the catalog."""
+        """Search a part of the catalog for the codes, and learn how the shop uses barcodes."""
         for item in items:
             self._has_barcodes |= bool(item.barcodes)
             self._has_gtin_skus |= bool(_GTIN.fullmatch(item.sku))
@@ -97,7 +125,11 @@ class CodeLookup:
                     self._owners[code].append(item.sku)
 
     def _find(self, code: str) -> list[str]:
-        return next(filter(None, map(self._owners.get, spellings(code))), [])
+        """Return the SKUs for the most exact spelling of a code that any item has."""
+        for spelling in spellings(code):
+            if skus := self._owners.get(spelling):
+                return skus
+        return []
 
     def owners(self, *, creates: bool) -> dict[str, list[str]]:
         """Return the SKUs of the items that have each code, for the codes that are barcodes.
@@ -105,11 +137,12 @@ class CodeLookup:
         If the import `creates` items, an unknown code counts as a barcode only if it is unlikely
         to be a new SKU.
         """
-        is_suspect = not creates or (
-            not self._has_gtin_skus and (self._has_barcodes or any(self._owners.values()))
-        )
-        return {
-            code: skus
-            for code in self._codes
-            if (skus := self._find(code)) or (is_suspect and _GTIN.fullmatch(code))
-        }
+        uses_barcodes = self._has_barcodes or any(self._owners.values())
+        gtin_may_be_new_sku = creates and (self._has_gtin_skus or not uses_barcodes)
+        owners = {}
+        for code in self._codes:
+            if skus := self._find(code):
+                owners[code] = skus
+            elif not gtin_may_be_new_sku and _GTIN.fullmatch(code):
+                owners[code] = []  # This is a barcode that no item has.
+        return owners

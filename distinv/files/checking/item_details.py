@@ -6,12 +6,13 @@ creates, so that a nightly stock file never overwrites the catalog, and never fa
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 from msgspec.structs import astuple, replace
 
+from distinv._util.messages import Message, join_messages, text_of
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import (
@@ -40,7 +41,11 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import check_level
 
-_LABELS = {"name": "names", "barcode": "barcodes", "reorder_point": "reorder points"}
+_LABELS = {
+    "name": Message("names"),
+    "barcode": Message("barcodes"),
+    "reorder_point": Message("reorder points"),
+}
 _NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
 
 
@@ -54,7 +59,16 @@ class _Cells(msgspec.Struct, frozen=True, gc=False):
     unit: str
 
 
+class _Name(msgspec.Struct, frozen=True, gc=False):
+    line: int
+    text: str
+
+
 def with_barcodes(item: PutItem, barcodes: Sequence[str]) -> PutItemWithBarcodes:
+    """Return an operation that also sets barcodes, which the older `PutItem` cannot carry.
+
+    Both operations have the same fields, except for the barcodes before the last one.
+    """
     *fields, about = astuple(item)
     fields += tuple(barcodes), about
     return PutItemWithBarcodes(*fields)
@@ -71,9 +85,10 @@ class ItemDetails:
         self.has_barcode_column = False
         self.barcodes: dict[str, tuple[str, ...]] = {}
         """The valid barcodes, by SKU."""
-        self.names: dict[str, tuple[int, str]] = {}
+        self._names: dict[str, _Name] = {}
         """The first name that a stock list gives for each SKU, with its line."""
         self._points: dict[str, int] = {}
+        """The valid reorder points, by SKU."""
         self.notes: dict[str, str] = {}
         """Notes for the report, by topic."""
         self._removed: list[tuple[str, str]] = []
@@ -84,156 +99,226 @@ class ItemDetails:
         """The SKUs that will have each of the file's barcodes."""
 
     def note(self, row: Row, parsed: ImportRow) -> None:
-        """Keep the details of a row, if it has any."""
+        """Keep the details of a row. They are judged once it is known which items exist."""
         if self._table.layout.kind == "set" and row.values.get("name"):
-            self.names.setdefault(parsed.sku, (row.line, str(row.values["name"])))
-        barcode, point = row.values.get("barcode"), row.values.get("reorder_point")
-        if barcode is not None or point is not None:
-            self.has_barcode_column |= barcode is not None
-            unit = parsed.item.unit if parsed.item else None
-            self._cells.append(_Cells(row.line, parsed.sku, barcode, point, unit or ""))
+            self._names.setdefault(parsed.sku, _Name(row.line, str(row.values["name"])))
+        barcode = row.values.get("barcode")
+        point = row.values.get("reorder_point")
+        if barcode is None and point is None:
+            return
+        if barcode is not None:
+            self.has_barcode_column = True
+        unit = parsed.item.unit if parsed.item else None
+        self._cells.append(_Cells(row.line, parsed.sku, barcode, point, unit or ""))
+
+    def name_of(self, sku: str) -> str:
+        """Return the name that a stock list gives for an item, or ""."""
+        return self._names[sku].text if sku in self._names else ""
 
     # --- validation -----------------------------------------------------------------------------
 
     def validate(self, names: Names, parsed: Iterable[ImportRow], in_units: bool | None) -> None:
-        """Read the details, and reject the lines in which they are invalid."""
-        items = names.items
-        rows = [each for each in self._cells if each.line not in self._tally.rejected]
-        self._cells = []
-        self.names = {sku: each for sku, each in self.names.items() if items.get(sku) is None}
-        for sku, (line, name) in [*self.names.items()]:
-            try:
-                calls.put_item(sku, name=name)  # This validates it.
-            except InvalidRequest as error:
-                del self.names[sku]
-                self._reject(line, "name", error)
+        """Read the details that the import will apply, and report those that are invalid."""
+        rows = [cells for cells in self._cells if cells.line not in self._tally.rejected]
+        self._cells = []  # This can be large.
+        self._validate_names(names.items)
         if self._only_new:
-            new = [at for at in rows if items.get(at.sku) is None]
-            if len(new) < len(rows):
-                self.notes["existing"] = (
-                    "the barcodes and reorder points of existing items stay as they are; to change "
-                    "them, import the file as items"
-                )
-            rows = new
-        for each in [at for at in rows if at.barcode is not None]:
-            try:
-                self._read_barcodes(each)
-            except InvalidRequest as error:
-                self._reject(each.line, "barcode", error)
-        if rows := [each for each in rows if not is_blank(each.reorder_point)]:
+            rows = self._of_new_items(rows, names.items)
+        self._read_barcodes(rows)
+        with_points = [cells for cells in rows if not is_blank(cells.reorder_point)]
+        if with_points:
             # A reorder point is in the unit that its item is about to have.
-            after = {each.sku: items.get(each.sku) or _NEW_ITEM for each in rows}
-            for item in [row.item for row in parsed if row.item and row.sku in after]:
-                old = after[item.sku]
-                scale = old.scale if item.scale is None else item.scale
-                after[item.sku] = replace(old, unit=item.unit or old.unit, scale=scale)
-            units = Units(self._table, after, in_units)
+            items = _items_after_import(with_points, names.items, parsed)
+            units = Units(self._table, items, in_units)
             units.defaults_to_smallest = False
-            self._read_points(rows, units)
+            self._read_points(with_points, units)
+
+    def _validate_names(self, items: Mapping[str, ItemRow | None]) -> None:
+        """Keep only the valid names of new items, since a stock list never renames an item."""
+        valid = {}
+        for sku, name in self._names.items():
+            if items.get(sku) is not None:
+                continue
+            try:
+                calls.put_item(sku, name=name.text)  # Building the call validates the name.
+            except InvalidRequest as error:
+                self._report_invalid(name.line, "name", error)
+            else:
+                valid[sku] = name
+        self._names = valid
+
+    def _of_new_items(
+        self, rows: list[_Cells], items: Mapping[str, ItemRow | None]
+    ) -> list[_Cells]:
+        """Return the rows of new items, and tell the user if the details of others are ignored."""
+        new = [cells for cells in rows if items.get(cells.sku) is None]
+        if len(new) < len(rows):
+            self.notes["existing"] = Message(
+                "the barcodes and reorder points of existing items stay as they are; to change "
+                "them, import the file as items"
+            )
+        return new
+
+    def _read_barcodes(self, rows: Sequence[_Cells]) -> None:
+        """Collect the barcodes of each item, and index them so that shared ones can be reported."""
+        for cells in rows:
+            if cells.barcode is None:
+                continue
+            try:
+                self._add_barcodes(cells.sku, cells.barcode)
+            except InvalidRequest as error:
+                self._report_invalid(cells.line, "barcode", error)
         for sku, codes in self.barcodes.items():
             for code in codes:
                 self._owners.setdefault(normal_form(code), []).append(sku)
 
-    def _read_barcodes(self, cells: _Cells) -> None:
-        sku = cells.sku
-        codes = barcodes_in(cells.barcode, is_literal=self._table.is_literal)
-        if codes is not None:
-            distinct: dict[str, str] = {}
-            for code in (*self.barcodes.get(sku, ()), *codes):
-                distinct.setdefault(normal_form(code), code)
-            calls.put_item(sku, barcodes=[*distinct.values()])  # This validates them.
-            self.barcodes[sku] = tuple(distinct.values())
+    def _add_barcodes(self, sku: str, cell: Any) -> None:
+        """Add a cell's barcodes to those from the item's earlier lines. Raises InvalidRequest."""
+        codes = barcodes_in(cell, is_literal=self._table.is_literal)
+        if codes is None:
+            return
+        first_spellings: dict[str, str] = {}
+        for code in (*self.barcodes.get(sku, ()), *codes):
+            first_spellings.setdefault(normal_form(code), code)
+        distinct = tuple(first_spellings.values())
+        calls.put_item(sku, barcodes=distinct)  # Building the call validates the barcodes.
+        self.barcodes[sku] = distinct
 
     def _read_points(self, rows: Sequence[_Cells], units: Units) -> None:
-        quantities = []
-        for each in rows:
-            try:
-                quantity, written = amount_of(each.reorder_point, "reorder_point")
-            except InvalidRequest as error:
-                self._reject(each.line, "reorder_point", error)
-                continue
-            self._table.number_format.note(written)
-            quantities.append(ImportRow(each.line, each.sku, "", quantity, written, each.unit))
+        """Collect one reorder point for each item, and report invalid or contradictory ones."""
+        quantities = self._points_as_quantities(rows)
         units.infer_unit(quantities)
         contradictory = set()
         for row in quantities:
             try:
-                point = units.convert(row).quantity
-                if point < 0:
-                    raise InvalidQuantity(f"it cannot be negative ({point})")
-                check_level(point)
-                if self._points.setdefault(row.sku, point) != point:
-                    contradictory.add(row.sku)
-                    raise InvalidRequest(
-                        f"an earlier line has another for {row.sku!r}, but one reorder point "
-                        "covers all locations"
-                    )
+                point = _valid_point(row, units)
             except InvalidRequest as error:
-                self._reject(row.line, "reorder_point", error)
-        for sku in contradictory if self._only_new else ():
-            del self._points[sku]
-
-    def _reject(self, line: int, column: str, error: InvalidRequest) -> None:
+                self._report_invalid(row.line, "reorder_point", error)
+                continue
+            first_point = self._points.setdefault(row.sku, point)
+            if point != first_point:
+                contradictory.add(row.sku)
+                cause = Message(
+                    "an earlier line has another for {sku!r}, but one reorder point covers all "
+                    "locations",
+                    sku=row.sku,
+                )
+                self._report_invalid(row.line, "reorder_point", InvalidRequest(cause))
         if self._only_new:
-            cause = error.questions[0].text if isinstance(error, AnswerNeeded) else error
-            note = f"ignored invalid {_LABELS[column]}, as in line {line}: {cause}"
-            self.notes.setdefault(f"invalid {column}", note)
+            # A stock list keeps all these lines, and the first is no more right than the others.
+            for sku in contradictory:
+                del self._points[sku]
+
+    def _points_as_quantities(self, rows: Sequence[_Cells]) -> list[ImportRow]:
+        """Return a row for each reorder point, so that `Units` converts it like a quantity."""
+        quantities = []
+        for cells in rows:
+            try:
+                quantity, written = amount_of(cells.reorder_point, "reorder_point")
+            except InvalidRequest as error:
+                self._report_invalid(cells.line, "reorder_point", error)
+                continue
+            self._table.number_format.note(written)  # The number may reveal the decimal mark.
+            quantities.append(ImportRow(cells.line, cells.sku, "", quantity, written, cells.unit))
+        return quantities
+
+    def _report_invalid(self, line: int, role: str, error: InvalidRequest) -> None:
+        """Reject a line for an invalid detail. A stock list keeps the line, and gets a note."""
+        cause = error.questions[0].text if isinstance(error, AnswerNeeded) else text_of(error)
+        if self._only_new:
+            note = Message(
+                "ignored invalid {details}, as in line {line}: {cause}",
+                details=_LABELS[role],
+                line=line,
+                cause=cause,
+            )
+            self.notes.setdefault(f"invalid_{role}", note)
         elif isinstance(error, AnswerNeeded):
             self._tally.reject_for(line, error)
         else:
-            cause = f"invalid reorder point: {error}" if column == "reorder_point" else str(error)
-            question = ignoring(self._table, column, cause, f"import no {_LABELS[column]} from it")
+            if role == "reorder_point":
+                cause = Message("invalid reorder point: {cause}", cause=cause)
+            effect = Message("import no {details} from it", details=_LABELS[role])
+            question = ignoring(self._table, role, cause, effect)
             self._tally.reject(line, error.code, question or cause)
 
     # --- preview --------------------------------------------------------------------------------
 
-    def _compare(self, items: Iterable[ItemRow]) -> None:
-        """Compare the file's barcodes with those in a part of the catalog."""
-        for item in items:
-            codes = self.barcodes.get(item.sku)
-            if codes is not None:
-                kept = {*map(normal_form, codes)}
-                self._unchanged += codes == item.barcodes
-                self._removed += [
-                    (at, item.sku) for at in item.barcodes if normal_form(at) not in kept
-                ]
-            for code in codes_of(item.sku, item.attributes, item.barcodes if codes is None else ()):
-                if item.sku not in self._owners.get(code, [item.sku]):
-                    self._owners[code].append(item.sku)
-
     async def preview(self, backend: Backend) -> None:
-        """Describe the changes for the report."""
+        """Add notes to the report that say which barcodes and reorder points will change."""
         if self.barcodes:
-            await scan_items(backend, self._compare)
-            try:
-                await backend.query(query_builders.find_items("0"))
-            except (InvalidRequest, VersionMismatch):
-                self._drop_barcodes()
-        if (changed := len(self.barcodes) - self._unchanged) > 0:
-            self.notes["barcodes"] = "; ".join(self._describe_barcodes(changed))
-        changes = dict(self._points)
-        if changes:
-            async for page in reorder_point_pages(backend):
-                for each in page:
-                    if changes.get(each.sku) == each.reorder_point:
-                        del changes[each.sku]
-        if changes:
-            count, sku = _items(len(changes)), next(iter(changes))
-            self.notes["points"] = f"the reorder point changes for {count}, such as {sku!r}"
+            await self._preview_barcodes(backend)
+        if self._points:
+            await self._preview_points(backend)
+
+    async def _preview_barcodes(self, backend: Backend) -> None:
+        """Describe how the barcodes differ from the catalog, or drop them for an old server."""
+        await scan_items(backend, self._compare)
+        try:
+            await backend.query(query_builders.find_items("0"))  # Old servers lack this query.
+        except (InvalidRequest, VersionMismatch):
+            self._drop_barcodes()
+            return
+        changed = len(self.barcodes) - self._unchanged
+        if changed > 0:
+            self.notes["barcodes"] = join_messages("; ", self._describe_barcodes(changed))
+
+    def _compare(self, items: Iterable[ItemRow]) -> None:
+        """Find the barcodes that these existing items will lose, or share with the file's items."""
+        for item in items:
+            untouched = item.barcodes
+            if item.sku in self.barcodes:
+                self._note_replacement(item, self.barcodes[item.sku])
+                untouched = ()
+            # An item's SKU and some of its attributes act as barcodes too.
+            for code in codes_of(item.sku, item.attributes, untouched):
+                owners = self._owners.get(code)
+                if owners is not None and item.sku not in owners:
+                    owners.append(item.sku)
+
+    def _note_replacement(self, item: ItemRow, new_codes: tuple[str, ...]) -> None:
+        """Record for the report what replacing an item's barcodes by the file's will do."""
+        if new_codes == item.barcodes:
+            self._unchanged += 1
+        kept = {normal_form(code) for code in new_codes}
+        for code in item.barcodes:
+            if normal_form(code) not in kept:
+                self._removed.append((code, item.sku))
 
     def _describe_barcodes(self, changed: int) -> Iterator[str]:
-        yield f"the barcodes change for {_items(changed)}"
+        """Yield the parts of the note, with warnings about changes that will affect scanning."""
+        yield Message("the barcodes change for {items}", items=_items(changed))
         if self._removed:
             code, sku = self._removed[0]
-            yield (
-                f"barcodes that the file does not list are removed ({len(self._removed)} in all, "
-                f"such as {code!r} of {sku!r})"
+            yield Message(
+                "barcodes that the file does not list are removed ({count} in all, "
+                "such as {code!r} of {sku!r})",
+                count=len(self._removed),
+                code=code,
+                sku=sku,
             )
         if shared := [skus for skus in self._owners.values() if len(skus) > 1]:
             one, other = shared[0][:2]
-            yield (
-                f"some barcodes belong to several items ({len(shared)} in all, such as that of "
-                f"{one!r} and {other!r})"
+            yield Message(
+                "some barcodes belong to several items ({count} in all, such as that of "
+                "{one!r} and {other!r})",
+                count=len(shared),
+                one=one,
+                other=other,
+            )
+
+    async def _preview_points(self, backend: Backend) -> None:
+        """Add a note if any of the file's reorder points differs from the current one."""
+        changes = dict(self._points)
+        async for page in reorder_point_pages(backend):
+            for current in page:
+                if changes.get(current.sku) == current.reorder_point:
+                    del changes[current.sku]
+        if changes:
+            self.notes["points"] = Message(
+                "the reorder point changes for {items}, such as {sku!r}",
+                items=_items(len(changes)),
+                sku=next(iter(changes)),
             )
 
     # --- sending --------------------------------------------------------------------------------
@@ -243,34 +328,64 @@ class ItemDetails:
 
         Only a command can find that out, so this sends one that is certain to be rejected.
         """
-        for sku in list(self.barcodes)[:1]:
-            try:
-                await backend.send(calls.put_item(sku, barcodes=(), if_version=2**62), None)
-            except (Rejected, NotFound):
-                pass
-            except (InvalidRequest, VersionMismatch):
-                self._drop_barcodes()
+        if not self.barcodes:
+            return
+        sku = next(iter(self.barcodes))
+        try:
+            await backend.send(calls.put_item(sku, barcodes=(), if_version=2**62), None)
+        except (Rejected, NotFound):
+            pass  # The servers understood the command.
+        except (InvalidRequest, VersionMismatch):
+            self._drop_barcodes()
 
     def _drop_barcodes(self) -> None:
+        """Continue without barcodes, so that an old server still accepts the rest of the file."""
         self.barcodes.clear()
-        self.notes["barcodes"] = (
+        self.notes["barcodes"] = Message(
             "the barcodes were left out, because a server is too old for them; upgrade all "
             "servers, and then import the file as items with a new import id"
         )
 
     def size_bytes(self, sku: str) -> int:
-        """Return the approximate number of bytes that an item's barcodes add to a command."""
+        """Estimate what an item's barcodes add to a command, at UTF-8's 4 bytes per character."""
         return sum([4 * len(code) for code in self.barcodes.get(sku, ())])
 
-    def complete(self, operation: Operation) -> list[Operation]:
-        """Return the operations that put an item with its details."""
-        assert isinstance(operation, PutItem)
-        sku = operation.sku
-        item = replace(operation, name=self.names[sku][1]) if sku in self.names else operation
-        put: Operation = with_barcodes(item, self.barcodes[sku]) if sku in self.barcodes else item
-        point = self._points.get(sku)
-        return [put] if point is None else [put, SetThresholds(sku, point, item.about)]
+    def complete(self, item: Operation) -> list[Operation]:
+        """Return the operations that put an item with its name, barcodes and reorder point."""
+        assert isinstance(item, PutItem)
+        sku = item.sku
+        if sku in self._names:
+            item = replace(item, name=self.name_of(sku))
+        operations: list[Operation] = [item]
+        if sku in self.barcodes:
+            operations = [with_barcodes(item, self.barcodes[sku])]
+        if sku in self._points:
+            operations.append(SetThresholds(sku, self._points[sku], item.about))
+        return operations
 
 
-def _items(count: int) -> str:
-    return f"{count:,} {'item' if count == 1 else 'items'}"
+def _items_after_import(
+    rows: Sequence[_Cells], existing: Mapping[str, ItemRow | None], parsed: Iterable[ImportRow]
+) -> dict[str, ItemRow]:
+    """Return the items of `rows`, with the unit and scale that the `parsed` file gives them."""
+    items = {cells.sku: existing.get(cells.sku) or _NEW_ITEM for cells in rows}
+    for row in parsed:
+        update = row.item
+        if update and row.sku in items:
+            old = items[update.sku]
+            scale = old.scale if update.scale is None else update.scale
+            items[update.sku] = replace(old, unit=update.unit or old.unit, scale=scale)
+    return items
+
+
+def _valid_point(row: ImportRow, units: Units) -> int:
+    """Return a reorder point in its item's smallest unit. Raises InvalidRequest."""
+    point = units.convert(row).quantity
+    if point < 0:
+        raise InvalidQuantity(Message("it cannot be negative ({point})", point=point))
+    check_level(point)
+    return point
+
+
+def _items(count: int) -> Message:
+    return Message("1 item") if count == 1 else Message("{count:,} items", count=count)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from unicodedata import normalize
 
+from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.credentials import Claims
@@ -26,7 +27,7 @@ Problems = dict[str, Problem]
 
 SINGLE_LOOKUPS_MAX = 200
 """Maximum number of items to look up individually. Above this, the whole catalog is read."""
-_CREATE = answer("create all new items and locations as written", create=True)
+_CREATE = answer(Message("create all new items and locations as written"), create=True)
 
 
 class Names:
@@ -38,9 +39,12 @@ class Names:
         """`named` has the file's SKUs by location. They count as new until `look_up` is called."""
         self._table = table
         self.creates = table.layout.kind in ("items", "set")
+        """Whether this kind of import can create items and locations."""
         self._create = table.options.create
         """The user's `create` option. None means that likely typos are rejected."""
-        self.items: dict[str, ItemRow | None] = {sku: None for at in named.values() for sku in at}
+        self.items: dict[str, ItemRow | None] = {
+            sku: None for skus in named.values() for sku in skus
+        }
         """Maps each SKU to its item, or to None if no item was found.
 
         Items with the same `unit`, `scale` and `discontinued` may share one `ItemRow`, so do not
@@ -48,62 +52,77 @@ class Names:
         """
         self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0
-        self._others: set[str] = set()
+        """Number of the file's SKUs that exist."""
+        self._catalog_skus: set[str] = set()
         """All existing SKUs, if the file mentions none of them."""
         self.barcodes: Mapping[str, Sequence[str]] = {}
         """For each code that is a barcode and no SKU, the SKUs of the items that have it."""
         self._similar: dict[str, str | None] = {}
         """Maps each new SKU (normalized) to a similar existing SKU, or to None."""
-        known = {at.name for at in existing}
-        misread = {folded(each): at.name for at in existing for each in misreadings(at.name)}
-        self._folded_locations = misread | {folded(at.name): at.name for at in existing}
-        self.unsellable = frozenset(at.name for at in existing if not at.sellable)
+        self._similar_locations = _locations_by_spelling(existing)
+        self.unsellable = frozenset(location.name for location in existing if not location.sellable)
+        known = {location.name for location in existing}
         self.locations = [name for name in named if name]
         self.new_locations = [name for name in self.locations if name not in known]
 
     async def look_up(self, backend: Backend, *, has_barcode_column: bool) -> None:
+        """Find the file's items, and for each unknown code the item that it may stand for."""
         if len(self.items) > SINGLE_LOOKUPS_MAX:
             await scan_items(backend, self._note_known)
         else:
             for sku in self.items:
-                self._note_known((await backend.query(query_builders.item_rows(sku, None, 1)))[0])
-        if self.has_new:  # A new SKU may be a typo for any existing SKU, or a barcode.
-            # A file that lists barcodes beside its codes has no barcodes among them.
-            has_skus = self._table.is_export or has_barcode_column
-            lookup = await backend.run_blocking(lambda: CodeLookup([] if has_skus else self.new))
-            self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
-            await scan_items(backend, self._note_similar, lookup.note)
-            self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
+                # An item comes first among those that have its SKU as a prefix.
+                first_match, _ = await backend.query(query_builders.item_rows(sku, None, 1))
+                self._note_known(first_match)
+        if not self.has_new:
+            return
+        # A new SKU may be a typo for any existing SKU, or a barcode. But a file that lists barcodes
+        # beside its codes has no barcodes among them.
+        has_only_skus = self._table.is_export or has_barcode_column
+        lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
+        self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
+        await scan_items(backend, self._note_similar, lookup.note)
+        self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
 
     def _note_known(self, items: Iterable[ItemRow]) -> None:
         """Record which of these existing items the file mentions."""
-        known = self.items
         for item in items:
-            sku = item.sku
-            if sku in known:
-                self._found += known[sku] is None
+            if item.sku not in self.items:
+                continue
+            if self.items[item.sku] is None:
+                self._found += 1
+            if item.scale or item.discontinued:
+                self.items[item.sku] = item
+            else:
                 # Most items are alike in the fields used here, so they share a row to save memory.
-                special = item.scale or item.discontinued
-                known[sku] = item if special else self._shared_rows.setdefault(item.unit, item)
+                self.items[item.sku] = self._shared_rows.setdefault(item.unit, item)
 
     def _note_similar(self, items: Iterable[ItemRow]) -> None:
-        """Find existing items whose SKU resembles a new SKU."""
+        """Find existing items whose SKU a new SKU may misspell, or show in a wrong encoding."""
         for item in items:
             if not self._found and self._create is None:
-                self._others.add(item.sku)
-            if (key := folded(item.sku)) in self._similar:
-                self._similar[key] = item.sku
-            for code in filter(self.is_new, misreadings(item.sku)):
-                self._similar[folded(code)] = item.sku
+                self._catalog_skus.add(item.sku)  # `_check_sku_column` needs these.
+            spelling = folded(item.sku)
+            if spelling in self._similar:
+                self._similar[spelling] = item.sku
+            for garbled in misreadings(item.sku):
+                if self.is_new(garbled):
+                    self._similar[folded(garbled)] = item.sku
 
     def existing_skus(self) -> dict[str, str]:
-        """Return the SKU that each new code stands for, if any.
+        """Return the SKU that each new code certainly stands for, so that it can be replaced.
 
         A code may be a barcode, or differ from a SKU only in padding or Unicode normalization.
         """
-        similar = {code: self._similar.get(folded(code)) for code in self.new}
-        skus = {code: sku for code, sku in similar.items() if sku and _plain(code) == _plain(sku)}
-        return skus | {code: at[0] for code, at in self.barcodes.items() if len(at) == 1}
+        skus = {}
+        for code in self.new:
+            similar = self._similar.get(folded(code))
+            if similar and _as_seen(code) == _as_seen(similar):
+                skus[code] = similar
+        for barcode, owners in self.barcodes.items():
+            if len(owners) == 1:
+                skus[barcode] = owners[0]
+        return skus
 
     @property
     def has_new(self) -> bool:
@@ -124,114 +143,190 @@ class Names:
 
         Raises AnswerNeeded if the SKUs seem to come from the wrong column.
         """
-        table = self._table
-        if table.is_export and self._create is None:
-            self._create = True
-        is_guess = "sku" not in table.columns.mapped and table.heading_for("sku").lower() != "sku"
-        least = (min(len(self.items), len(self._others)) + 1) // 2
-        unsure = is_guess and least and not table.is_listed
-        if unsure and (codes := table.column_with(self._others, least, short_ids=not self.creates)):
-            cause = (
-                "none of the SKUs in the file matches an existing item, but the values in column "
-                f"{codes!r:.60} do"
-            )
-            answers = [answer("read the SKUs from that column", columns={codes: "sku"})]
-            answers += [_CREATE] if self.creates else []
-            raise asking(Question("competing_columns", "sku", cause, tuple(answers)))
-        wrong: Problems = {}
+        if self._table.is_export and self._create is None:
+            self._create = True  # The names in distinv's own export are not typos.
+        self._check_sku_column()
+        item_problems: Problems = {}
         sentences = self._prose_skus()
         for sku, item in self.items.items():
             if item is None:
-                if problem := self._check_new_item(sku, is_sentence=sku in sentences):
-                    wrong[sku] = UnknownItem.code, problem
-            elif item.discontinued and table.layout.kind == "receive":
-                wrong[sku] = discontinued(sku)
+                if cause := self._check_new_item(sku, is_sentence=sku in sentences):
+                    item_problems[sku] = UnknownItem.code, cause
+            elif item.discontinued and self._table.layout.kind == "receive":
+                item_problems[sku] = discontinued(sku)
         self._similar.clear()  # This can be large.
-        causes = {name: self._check_location(name) for name in self.new_locations}
-        return wrong, {name: (UnknownLocation.code, at) for name, at in causes.items() if at}
+        location_problems: Problems = {}
+        for name in self.new_locations:
+            if cause := self._check_location(name):
+                location_problems[name] = UnknownLocation.code, cause
+        return item_problems, location_problems
+
+    def _check_sku_column(self) -> None:
+        """Raise AnswerNeeded if a guessed SKU column matches no item, but another column does.
+
+        The import would otherwise duplicate the catalog, for example under a supplier's numbers.
+        """
+        table = self._table
+        is_users_choice = "sku" in table.columns.mapped or table.is_listed
+        if is_users_choice or table.heading_for("sku").lower() == "sku":
+            return
+        possible_matches = min(len(self.items), len(self._catalog_skus))
+        if not possible_matches:
+            return
+        half = (possible_matches + 1) // 2
+        heading = table.column_with(self._catalog_skus, half, short_ids=not self.creates)
+        if not heading:
+            return
+        cause = Message(
+            "none of the SKUs in the file matches an existing item, but the values in column "
+            "{heading!r:.60} do",
+            heading=heading,
+        )
+        answers = [answer(Message("read the SKUs from that column"), columns={heading: "sku"})]
+        if self.creates:
+            answers.append(_CREATE)
+        raise asking(Question("competing_columns", "sku", cause, tuple(answers)))
 
     def add_forbidden(self, claims: Claims, items: Problems, locations: Problems) -> None:
         """Add the names that a credential may not use, so that no import fails halfway."""
         if self.creates and not claims.may("catalogue"):
-            text = f"this line would create an item or location: {claims.lacks('catalogue')}"
+            text = Message(
+                "this line would create an item or location: {cause}",
+                cause=lacking_right(claims, "catalogue"),
+            )
             items.update(dict.fromkeys(self.new, (PermissionDenied.code, text)))
             locations.update(dict.fromkeys(self.new_locations, (PermissionDenied.code, text)))
-        for location in self.locations if claims.locations else ():
+        if not claims.locations:  # The credential is valid at every location.
+            return
+        for location in self.locations:
             if location not in claims.locations:
-                may = f"{claims.name} may change stock only at {', '.join(claims.locations)}"
-                locations[location] = PermissionDenied.code, f"{may}, not at {location}"
+                text = Message(
+                    "{holder} may change stock only at {allowed}, not at {location}",
+                    holder=claims.name,
+                    allowed=", ".join(claims.locations),
+                    location=location,
+                )
+                locations[location] = PermissionDenied.code, text
 
     def _prose_skus(self) -> frozenset[str]:
-        """Return the new SKUs that look like sentences.
+        """Return the new SKUs that look like remarks, so that they do not become items.
 
         Return an empty set if such SKUs seem intentional: either one of them already exists, or
         they make up over a third of the file's SKUs.
         """
-        found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
-        is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))
-        return frozenset(() if is_usual or not self.creates else found)
+        if not self.creates:
+            return frozenset()
+        sentences = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
+        if 3 * len(sentences) > len(self.items) or not all(map(self.is_new, sentences)):
+            return frozenset()
+        return frozenset(sentences)
 
     def _check_new_item(self, sku: str, *, is_sentence: bool) -> str | Question | None:
-        similar = self._similar.get(folded(sku))
-        if owners := self.barcodes.get(sku):
-            listed = ", ".join(map(repr, owners[:5]))
-            return (
-                f"barcode {sku!r} belongs to several items ({listed}); enter the SKU instead, or "
-                "remove the barcode from all but one item"
+        """Return the most helpful reason to reject an unknown SKU, or None to create its item."""
+        if owners := self.barcodes.get(sku):  # A barcode of only one item was already replaced.
+            return Message(
+                "barcode {barcode!r} belongs to several items ({skus}); enter the SKU instead, or "
+                "remove the barcode from all but one item",
+                barcode=sku,
+                skus=", ".join(map(repr, owners[:5])),
             )
         if self.creates and self._create:
             return None
-        if similar is None and self.creates:
-            # Two new SKUs in the file may also be variants of each other. The first one wins.
-            self._similar[folded(sku)] = sku
+        similar = self._similar.get(folded(sku))
         if similar is not None:
             return self._did_you_mean(repr(sku), similar)
-        if damage := describe_damage(sku):
-            return f"unknown item {sku!r}: {damage}"
-        if is_total(sku):
-            return f"unknown item {sku!r}; if this line is a total, delete it"
-        is_border = not any(map(str.isalnum, sku))
-        if is_blank(sku) or is_sentence or is_border:
-            text = f"{sku!r} does not look like a SKU; correct it or delete the line"
-            return creating(text) if is_sentence else text
-        if sku in self.barcodes:
-            text = (
-                f"unknown item {sku!r}: no item has this SKU or barcode; add the barcode to its "
-                "item, or correct the line"
+        if self.creates:
+            # Two new SKUs in the file may also be variants of each other. The first one wins.
+            self._similar[folded(sku)] = sku
+        return _check_form(sku, is_sentence=is_sentence) or self._check_creation(sku)
+
+    def _check_creation(self, sku: str) -> str | Question | None:
+        """Return why this import may not create an item for a well-formed code, or None."""
+        if sku in self.barcodes:  # The code looks like a barcode, but no item has it.
+            text = Message(
+                "unknown item {sku!r}: no item has this SKU or barcode; add the barcode to its "
+                "item, or correct the line",
+                sku=sku,
             )
             return creating(text) if self.creates and self._create is None else text
         if not self.creates:
-            return f"unknown item {sku!r}; correct the SKU, or import the items first"
+            return Message(
+                "unknown item {sku!r}; correct the SKU, or import the items first", sku=sku
+            )
         if self._create is False:
-            return (
-                f"unknown item {sku!r}, and creating items is turned off; correct the SKU or "
-                "create the item first"
+            return Message(
+                "unknown item {sku!r}, and creating items is turned off; correct the SKU or "
+                "create the item first",
+                sku=sku,
             )
         return None
 
     def _check_location(self, name: str) -> str | Question | None:
+        """Return the reason to reject an unknown location, or None to create it."""
         if self.creates and self._create:
             return None
-        if similar := self._folded_locations.get(folded(name)):
-            return self._did_you_mean(f"location {name!r}", similar)
+        if similar := self._similar_locations.get(folded(name)):
+            return self._did_you_mean(Message("location {name!r}", name=name), similar)
         if not self.creates:
-            return f"unknown location {name!r}; correct the name or create the location first"
-        if self._create is False:
-            return (
-                f"unknown location {name!r}, and creating locations is turned off; correct the "
-                "name or create the location first"
+            return Message(
+                "unknown location {name!r}; correct the name or create the location first",
+                name=name,
             )
-        is_guess = self._table.columns.guesses_locations and self._found > 0
-        if is_guess or is_blank(name) or (name.casefold() in YES | NO and not name.isdigit()):
-            cause, effect = f"unknown location {name!r}", f"book every line at {MAIN!r}"
+        if self._create is False:
+            return Message(
+                "unknown location {name!r}, and creating locations is turned off; correct the "
+                "name or create the location first",
+                name=name,
+            )
+        # If the column holds something else, such as shelves, existing stock would be listed twice.
+        is_risky_guess = self._table.columns.guesses_locations and self._found > 0
+        is_yes_or_no = name.casefold() in YES | NO and not name.isdigit()
+        if is_risky_guess or is_yes_or_no or is_blank(name):
+            cause = Message("unknown location {name!r}", name=name)
+            effect = Message("book every line at {location!r}", location=MAIN)
             return ignoring(self._table, "location", cause, effect, _CREATE) or creating(cause)
         return None
 
     def _did_you_mean(self, new: str, known: str) -> str | Question:
-        cause = f"{new} does not exist; did you mean {known!r}?"
+        """Report a likely typo, and offer to create the name anyway if this import can do so."""
+        cause = Message("{new} does not exist; did you mean {known!r}?", new=new, known=known)
         if not self.creates:
-            return f"{cause} Correct it, or create it first."
-        return creating(f"{cause} If so, correct the file")
+            return Message("{cause} Correct it, or create it first.", cause=cause)
+        return creating(Message("{cause} If so, correct the file", cause=cause))
+
+
+def _locations_by_spelling(locations: Sequence[Location]) -> dict[str, str]:
+    """Map normalized and garbled spellings to the names of the locations, to recognize typos."""
+    names = {}
+    for location in locations:
+        for garbled in misreadings(location.name):
+            names[folded(garbled)] = location.name
+    # A real name wins over another location's garbled one.
+    return names | {folded(location.name): location.name for location in locations}
+
+
+def _check_form(sku: str, *, is_sentence: bool) -> str | Question | None:
+    """Return a problem if a new SKU is rather a damaged cell, a total, a remark or a border."""
+    if damage := describe_damage(sku):
+        return Message("unknown item {sku!r}: {damage}", sku=sku, damage=damage)
+    if is_total(sku):
+        return Message("unknown item {sku!r}; if this line is a total, delete it", sku=sku)
+    is_border = not any(map(str.isalnum, sku))
+    if is_blank(sku) or is_sentence or is_border:
+        text = Message("{sku!r} does not look like a SKU; correct it or delete the line", sku=sku)
+        return creating(text) if is_sentence else text
+    return None
+
+
+def lacking_right(claims: Claims, right: str) -> Message:
+    """Return the text of `Claims.lacks` in a form that the page can translate."""
+    return Message(
+        "{holder} may not do this: it needs the {right!r} right, but its credential allows "
+        "{rights}",
+        holder=claims.name,
+        right=right,
+        rights=", ".join(claims.may_what) or Message("nothing"),
+    )
 
 
 async def scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]], None]) -> None:
@@ -246,23 +341,34 @@ async def scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]],
 
 
 def discontinued(sku: str) -> Problem:
-    return ItemDiscontinued.code, f"item {sku!r} is discontinued; reactivate it or delete the line"
+    """Return the problem of a line that receives an item which is no longer stocked."""
+    text = Message("item {sku!r} is discontinued; reactivate it or delete the line", sku=sku)
+    return ItemDiscontinued.code, text
 
 
 def creating(cause: str) -> Question:
+    """Return a question that offers to create a doubtful item or location anyway."""
     return Question("create", "", cause, (_CREATE,))
 
 
-def ignoring(table: Table, name: str, cause: str, effect: str, *others: Answer) -> Question | None:
-    """Return a question that offers to ignore the column `name`, if the file has that column."""
-    if not (heading := table.heading_for(name)):
+def ignoring(table: Table, role: str, cause: str, effect: str, *others: Answer) -> Question | None:
+    """Return a question that offers to ignore the column with this role, if the file has one.
+
+    `effect` says what the import does without the column. The `others` are offered first.
+    """
+    heading = table.heading_for(role)
+    if not heading:
         return None
     columns: object = {heading: ""}
     if isinstance(table.options.columns, Sequence):
-        columns = ["" if each == name else each for each in table.options.columns]
-    way = answer(f"ignore the column {heading!r:.60} and {effect}", columns=columns)
-    return Question("column", heading, cause, (*others, way))
+        # The user listed the roles by position, and an answer replaces that whole list.
+        columns = ["" if listed == role else listed for listed in table.options.columns]
+    label = Message(
+        "ignore the column {heading!r:.60} and {effect}", heading=heading, effect=effect
+    )
+    return Question("column", heading, cause, (*others, answer(label, columns=columns)))
 
 
-def _plain(code: str) -> str:
+def _as_seen(code: str) -> str:
+    """Remove the differences between codes that a person cannot see."""
     return normalize("NFC", clean(code))

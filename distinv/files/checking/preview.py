@@ -8,6 +8,8 @@ from decimal import Decimal
 from heapq import nlargest
 from typing import TypeAlias
 
+import msgspec
+
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.files.checking.names import Names
@@ -17,6 +19,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LevelChange, Shortage
 
 Key: TypeAlias = tuple[str, str]
+"""The SKU and the location of a level."""
 
 LARGEST = 10
 """Number of level changes listed in the report."""
@@ -26,14 +29,26 @@ def key_of(row: ImportRow) -> Key:
     return row.sku, row.location
 
 
+class _Level(msgspec.Struct, frozen=True, gc=False):
+    on_hand: int
+    """The quantity before the import."""
+    available: int
+    """The quantity that is still free after the rows simulated so far."""
+
+
+_NO_STOCK = _Level(0, 0)
+
+
 class Preview:
-    """Simulates an import against the current levels."""
+    """Simulates an import. For each batch of rows, `load` the `unknown` levels, then `simulate`."""
 
     def __init__(self, kind: ImportKind, names: Names, units: Units, *, checks_stock: bool) -> None:
-        self._kind, self._names, self._units = kind, names, units
-        self._checks_stock = checks_stock and kind in ("set", "adjust", "orders")
-        self._levels: dict[Key, tuple[int, int]] = {}
-        """The on-hand quantity before the import, and the available quantity so far."""
+        self._kind = kind
+        self._names = names
+        self._units = units
+        can_remove_stock = kind in ("set", "adjust", "orders")
+        self._checks_stock = checks_stock and can_remove_stock
+        self._levels: dict[Key, _Level] = {}
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
         """Net stock change by location and SKU."""
         self._totals: Counter[tuple[str, str, int]] = Counter()
@@ -43,25 +58,39 @@ class Preview:
 
     def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
         """Return the levels that must be loaded before these rows can be simulated."""
-        if self._kind == "set":  # No level occurs again, so only the largest changes are kept.
-            largest, self._levels, self._moved = self._largest(), {}, defaultdict(dict)
-            for (sku, location), change in largest.items():
-                self._moved[location][sku] = change
-        return self._missing(map(key_of, rows)) if self._checks_stock or self._kind == "set" else []
+        if self._kind == "set":
+            self._forget_earlier_batches()
+        elif not self._checks_stock:
+            return []  # The rows state their changes, whatever the stock is.
+        return self._missing(map(key_of, rows))
+
+    def _forget_earlier_batches(self) -> None:
+        """Save memory by keeping only the largest changes. A stock list has no level twice."""
+        largest = self._largest()
+        self._levels = {}
+        self._moved = defaultdict(dict)
+        for (sku, location), change in largest.items():
+            self._moved[location][sku] = change
 
     def _missing(self, keys: Iterable[Key]) -> list[Key]:
-        is_new, new_locations = self._names.is_new, set(self._names.new_locations)
-        keys = [key for key in dict.fromkeys(keys) if key not in self._levels]
-        return [(sku, at) for sku, at in keys if not is_new(sku) and at not in new_locations]
+        """Return the levels that are not loaded. New items and locations have none to load."""
+        new_locations = set(self._names.new_locations)
+        unloaded = [key for key in dict.fromkeys(keys) if key not in self._levels]
+        return [
+            (sku, location)
+            for sku, location in unloaded
+            if not self._names.is_new(sku) and location not in new_locations
+        ]
 
     async def load(self, backend: Backend, keys: Sequence[Key]) -> None:
-        for at in range(0, len(keys), LIMITS.lines_per_command):
-            query = query_builders.level_rows(keys[at : at + LIMITS.lines_per_command])
-            for each in await backend.query(query):
-                free = each.on_hand - each.reserved - each.committed
+        """Read the current stock of these levels, from which the simulation starts."""
+        for start in range(0, len(keys), LIMITS.lines_per_command):
+            query = query_builders.level_rows(keys[start : start + LIMITS.lines_per_command])
+            for level in await backend.query(query):
+                available = level.on_hand - level.reserved - level.committed
                 if self._kind == "orders":  # Backorders hinder only sales.
-                    free = max(0, free - each.waiting)
-                self._levels[each.sku, each.location] = each.on_hand, free
+                    available = max(0, available - level.waiting)
+                self._levels[level.sku, level.location] = _Level(level.on_hand, available)
 
     def simulate(self, rows: Sequence[ImportRow]) -> list[Shortage]:
         """Simulate the rows of one operation, and return the shortages.
@@ -69,35 +98,63 @@ class Preview:
         In an import of orders, a shortage cancels the whole order. In other imports, it cancels
         only the rows that lack stock.
         """
-        is_set, sign = self._kind == "set", -1 if self._kind == "orders" else 1
+        changes = self._changes_of(rows)
+        shortages = self._shortages_of(changes) if self._checks_stock else []
+        if shortages and self._kind == "orders":
+            return shortages
+        for shortage in shortages:
+            del changes[shortage.sku, shortage.location]
+        for (sku, location), change in changes.items():
+            self._move(sku, location, change)
+        return shortages
+
+    def _changes_of(self, rows: Sequence[ImportRow]) -> dict[Key, int]:
+        """Return each level's net change. Orders remove stock, and a stock list replaces it."""
         changes: defaultdict[Key, int] = defaultdict(int)
         for row in rows:
-            if not is_set:
-                changes[key_of(row)] += sign * row.quantity
+            key = key_of(row)
+            if self._kind == "orders":
+                changes[key] -= row.quantity
+            elif self._kind != "set":
+                changes[key] += row.quantity
             elif row.about.occurred is None:  # Only the servers know the stock at an earlier time.
-                changes[key_of(row)] = row.quantity - self._levels.get(key_of(row), (0, 0))[0]
-        short = []
-        for key, change in list(changes.items()) if self._checks_stock else ():
-            if change < 0 and -change > (free := self._levels.get(key, (0, 0))[1]):
-                short.append(Shortage(*key, -changes.pop(key), free))
-        if not short or self._kind != "orders":
-            for key, change in changes.items():
-                self._move(*key, change)
-        return short
+                changes[key] = row.quantity - self._levels.get(key, _NO_STOCK).on_hand
+        return changes
+
+    def _shortages_of(self, changes: dict[Key, int]) -> list[Shortage]:
+        """Return the changes that remove more than is available, which the servers would reject."""
+        shortages = []
+        for key, change in changes.items():
+            if change >= 0:
+                continue
+            available = self._levels.get(key, _NO_STOCK).available
+            if -change > available:
+                shortages.append(Shortage(*key, requested=-change, available=available))
+        return shortages
 
     def _move(self, sku: str, location: str, change: int) -> None:
-        on_hand, free = self._levels.get((sku, location), (0, 0))
+        """Apply a change to the simulated stock and to the figures of the report."""
+        level = self._levels.get((sku, location), _NO_STOCK)
         if self._checks_stock:
-            self._levels[sku, location] = on_hand, free + change
-        before = self._moved[location].get(sku, 0)
-        self._moved[location][sku] = before + change
-        self.changed += bool(before + change) - bool(before)
+            self._levels[sku, location] = _Level(level.on_hand, level.available + change)
+        net_before = self._moved[location].get(sku, 0)
+        net_after = net_before + change
+        self._moved[location][sku] = net_after
+        if net_after and not net_before:
+            self.changed += 1
+        elif net_before and not net_after:  # The level's rows have cancelled out.
+            self.changed -= 1
         item = self._names.items.get(sku)
-        unit = (item.unit, item.scale) if item else (self._units.of_new_items.get(sku, "each"), 0)
-        self._totals[location, *unit] += on_hand + change if self._kind == "set" else change
+        unit = item.unit if item else self._units.of_new_items.get(sku, "each")
+        scale = item.scale if item else 0
+        quantity = level.on_hand + change if self._kind == "set" else change
+        self._totals[location, unit, scale] += quantity
 
     def totals(self) -> dict[str, dict[str, Decimal]]:
-        """See `ImportReport.totals`."""
+        """Return the sum of a stock list, or else the net change, by location and unit.
+
+        Items with the same unit can differ in scale, so their sums are added as decimals.
+        """
         totals: dict[str, dict[str, Decimal]] = {}
         for (location, unit, scale), total in self._totals.items():
             by_unit = totals.setdefault(location, {})
@@ -105,13 +162,21 @@ class Preview:
         return totals
 
     def _largest(self) -> dict[Key, int]:
-        moved = self._moved.items()
-        changes = (((sku, at), by) for at, skus in moved for sku, by in skus.items() if by)
-        return dict(nlargest(LARGEST, changes, key=lambda each: abs(each[1])))
+        """Return the largest net changes in either direction, where a typo is easiest to spot."""
+        changes = (
+            ((sku, location), change)
+            for location, by_sku in self._moved.items()
+            for sku, change in by_sku.items()
+            if change
+        )
+        return dict(nlargest(LARGEST, changes, key=lambda key_and_change: abs(key_and_change[1])))
 
     async def largest_changes(self, backend: Backend) -> list[LevelChange]:
-        """Return the largest changes. Call this before any of them is booked."""
+        """Return the largest changes. Call this before booking, since it reads the old stock."""
         largest = await backend.run_blocking(self._largest)
         await self.load(backend, self._missing(largest))
-        before = {key: self._levels.get(key, (0, 0))[0] for key in largest}
-        return [LevelChange(*key, before[key], before[key] + by) for key, by in largest.items()]
+        changes = []
+        for (sku, location), change in largest.items():
+            before = self._levels.get((sku, location), _NO_STOCK).on_hand
+            changes.append(LevelChange(sku, location, before, before + change))
+        return changes

@@ -16,6 +16,7 @@ from itertools import chain, compress, groupby
 from pathlib import Path
 from typing import Any
 
+from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, StorageError, VersionMismatch
@@ -51,10 +52,29 @@ _LEVELS = "FROM levels LEFT JOIN items USING (sku) WHERE on_hand <> 0 ORDER BY s
 
 
 def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
-    """Return whether a plain file or a workbook that distinv has exported has these headings."""
-    levels = SPREADSHEET_COLUMNS if is_workbook else COLUMNS["levels"]
-    base = tuple([each for each in headings if each not in DETAIL_COLUMNS])
-    return base == COLUMNS["items"] or tuple(headings) == levels
+    """Return whether the headings are those of an export, whose cells an import takes literally."""
+    level_columns = SPREADSHEET_COLUMNS if is_workbook else COLUMNS["levels"]
+    if tuple(headings) == level_columns:
+        return True
+    without_details = [heading for heading in headings if heading not in DETAIL_COLUMNS]
+    return tuple(without_details) == COLUMNS["items"]
+
+
+def _check_options(what: str, format: str, separator: str | None, *, for_excel: bool) -> None:
+    """Raise InvalidRequest if an option of an export is invalid, or does not suit the format."""
+    if format not in ("csv", "jsonl", "xlsx"):
+        raise InvalidRequest(
+            Message("format must be csv, jsonl or xlsx, not {format!r:.60}", format=format)
+        )
+    check_separator(separator)
+    if format == "jsonl" and (for_excel or separator is not None):
+        raise InvalidRequest(
+            Message("for_excel and separator cannot be used with jsonl; use csv instead")
+        )
+    if what not in COLUMNS:
+        raise InvalidRequest(
+            Message("the argument 'what' must be levels or items, not {what!r:.60}", what=what)
+        )
 
 
 class ConsistentExport:
@@ -69,21 +89,15 @@ class ConsistentExport:
         for_excel: bool = False,
         separator: str | None = None,
     ) -> None:
-        """Raise InvalidRequest if an argument is invalid."""
-        if format not in ("csv", "jsonl", "xlsx"):
-            raise InvalidRequest(f"format must be csv, jsonl or xlsx, not {format!r:.60}")
-        check_separator(separator)
-        if format == "jsonl" and (for_excel or separator is not None):
-            raise InvalidRequest(
-                "for_excel and separator cannot be used with jsonl; use csv instead"
-            )
-        if what not in COLUMNS:
-            raise InvalidRequest(
-                f"the argument 'what' must be {' or '.join(COLUMNS)}, not {what!r:.60}"
-            )
-        self.what, self._path, self._format = what, Path(path), format
+        """Open the temporary database. Raises InvalidRequest if an argument is invalid."""
+        _check_options(what, format, separator, for_excel=for_excel)
+        self.what = what
+        self._format = format
+        self._path = Path(path)
         if not self._path.name:
-            raise InvalidRequest(f"the export path {os.fspath(path)!r} must include a file name")
+            raise InvalidRequest(
+                Message("the export path {path!r} must include a file name", path=os.fspath(path))
+            )
         self._for_excel = for_excel or format == "xlsx"
         self._separator = separator or ","
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
@@ -107,17 +121,24 @@ class ConsistentExport:
             await store(reorder_point_pages(backend), self._put_points)
         else:
             await store(paging.pages(backend, query_builders.list_levels), self._put_levels)
-        position = seqs[0], 0
-        while position[0] < seqs[-1]:
-            history = await backend.query(query_builders.history(position, paging.PAGE_ROWS))
-            self._replay(row for row in history.rows if row.seq <= seqs[-1])
-            position = history.end
+        await self._catch_up(backend, seqs[0], seqs[-1])
         return seqs[-1]
+
+    async def _catch_up(self, backend: Backend, first_seq: int, last_seq: int) -> None:
+        """Bring the pages that were read since `first_seq` to the state at `last_seq`."""
+        seq = first_seq
+        offset = 0
+        while seq < last_seq:
+            history = await backend.query(query_builders.history((seq, offset), paging.PAGE_ROWS))
+            self._replay(row for row in history.rows if row.seq <= last_seq)
+            seq, offset = history.end
 
     async def read_past(self, backend: Backend, at: int | datetime) -> int:
         """Add the levels at a seq or time. All pages show that moment, so nothing is replayed."""
         if self.what != "levels":
-            raise InvalidRequest("only levels can be exported at an earlier seq or time, not items")
+            raise InvalidRequest(
+                Message("only levels can be exported at an earlier seq or time, not items")
+            )
         after = None
         while True:
             query = query_builders.past_stock(at, after, with_items=self._for_excel)
@@ -128,32 +149,41 @@ class ConsistentExport:
                 return page.as_of
 
     def _replay(self, history: Iterable[HistoryRow]) -> None:
-        """Replay, in order, the changes made since the first page was read."""
+        """Replay, in order, the changes made since the first page was read.
+
+        The history has the resulting values, so it is harmless if a page already had a change.
+        """
         for effect in chain.from_iterable(map(effects_of, history)):
             self._put_levels(effect.lines)
             if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
                 self.exclude(effect.item.sku)
             elif effect.item is not None:
                 self._put_items([effect.item])
+            # A signal, such as low stock, mentions a reorder point without setting it.
             if isinstance(effect.subject, ThresholdRow) and effect.kind not in SIGNALS:
                 self._put_points([effect.subject])
 
     def exclude(self, sku: str) -> None:
+        """Remove an item from the export, with its levels and its reorder point."""
         for table in ("levels", "items", "points"):
             self._rows.execute(f"DELETE FROM {table} WHERE sku = ?", (sku,))
 
     def _put_levels(self, levels: Iterable[Any]) -> None:
-        rows = [(each.sku, each.location, each.on_hand) for each in levels]
+        """Store levels from a page or from the history, replacing their older values."""
+        rows = [(level.sku, level.location, level.on_hand) for level in levels]
         self._rows.executemany("REPLACE INTO levels VALUES (?, ?, ?)", rows)
 
     def _put_items(self, items: Iterable[ItemRow | Item]) -> None:
+        """Store items, replacing their older values. JSON keeps the types that SQLite lacks."""
         for item in items:
+            # The defaults become None, which is exported as an empty cell.
             others = json.dumps([dict(item.attributes) or None, item.discontinued or None])
             row = item.sku, item.name, item.unit, item.scale, others, json.dumps(item.barcodes)
             self._rows.execute("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?)", row)
 
     def _put_points(self, points: Iterable[LowStock | ThresholdRow]) -> None:
-        rows = [(each.sku, each.reorder_point) for each in points]  # The history has -1 for none.
+        """Store reorder points. The history has -1 for a removed one, which is stored as NULL."""
+        rows = [(point.sku, point.reorder_point) for point in points]
         self._rows.executemany("REPLACE INTO points VALUES (?, nullif(max(?, -1), -1))", rows)
 
     def write(self, seq: int) -> ExportReport:
@@ -178,12 +208,17 @@ class ConsistentExport:
                 summary_path.unlink(missing_ok=True)
         except OSError as error:
             raise StorageError(
-                f"cannot write {self._path} and {summary_path.name}: {error.strerror}"
+                Message(
+                    "cannot write {path} and {summary}: {cause}",
+                    path=str(self._path),
+                    summary=summary_path.name,
+                    cause=error.strerror,
+                )
             ) from None
         return ExportReport(os.fspath(self._path), count, seq, digest)
 
     def _levels(self) -> Iterator[Sequence[Any]]:
-        """Yield the headings, and then the rows."""
+        """Yield the headings, then the levels with stock. Spreadsheets get names and units too."""
         if not self._for_excel:
             yield COLUMNS["levels"]
             yield from self._rows.execute(f"SELECT sku, location, on_hand {_LEVELS}")
@@ -194,22 +229,29 @@ class ConsistentExport:
             yield sku, name, location, self._in_units(on_hand, scale), unit
 
     def _items(self) -> Iterator[Sequence[Any]]:
-        """Yield the headings, and then the rows."""
+        """Yield the headings, and then the items.
+
+        A plain file omits the detail columns that no item uses. A spreadsheet always has them, so
+        that a person can fill them in.
+        """
         counts = self._rows.execute(f"SELECT sum(barcodes <> '[]'), count(point) {_ITEMS}")
-        used = [count or self._for_excel for count in counts.fetchone()]
-        yield *COLUMNS["items"], *compress(DETAIL_COLUMNS, used)
-        for *names, scale, others, barcodes, point in self._rows.execute(f"SELECT * {_ITEMS}"):
+        is_included = [self._for_excel or bool(count) for count in counts.fetchone()]
+        yield *COLUMNS["items"], *compress(DETAIL_COLUMNS, is_included)
+        rows = self._rows.execute(f"SELECT * {_ITEMS}")
+        for sku, name, unit, scale, others, barcodes, point in rows:
+            attributes, discontinued = json.loads(others)
             codes = json.loads(barcodes)
-            barcode = (codes or None) if self._format == "jsonl" else cell_of(codes)
-            details = barcode, None if point is None else self._in_units(point, scale)
-            yield *names, scale, *json.loads(others), *compress(details, used)
+            barcode_cell = (codes or None) if self._format == "jsonl" else cell_of(codes)
+            point_cell = None if point is None else self._in_units(point, scale)
+            details = compress((barcode_cell, point_cell), is_included)
+            yield sku, name, unit, scale, attributes, discontinued, *details
 
     def _in_units(self, on_hand: int, scale: int) -> int | float | str:
         """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""
         if not scale:
             return on_hand
         if self._format != "csv" and on_hand < EXACT_IN_A_CELL:
-            return float(on_hand / 10**scale)
+            return float(on_hand / 10**scale)  # Larger quantities would lose digits as floats.
         whole, part = divmod(on_hand, 10**scale)
         decimals = f"{part:0{scale}}".rstrip("0")
         if len(decimals) == 3:
@@ -218,6 +260,7 @@ class ConsistentExport:
         return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
 
     def _stock(self) -> Iterator[tuple[str, int]]:
+        """Yield each SKU with its stock over all locations, from which the digest is computed."""
         levels = self._rows.execute(f"SELECT sku, on_hand {_LEVELS}")
         for sku, group in groupby(levels, lambda level: level[0]):
             yield sku, sum(on_hand for _, on_hand in group)
@@ -230,5 +273,5 @@ async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]
         async for page in paging.pages(backend, query_builders.list_reorder_points):
             yield page
     except (InvalidRequest, VersionMismatch):
-        if page is not None:
+        if page is not None:  # The servers know the query, so this is a real failure.
             raise

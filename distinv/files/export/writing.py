@@ -13,6 +13,7 @@ from secrets import token_hex
 from typing import Any
 
 from distinv._util.durable import sync_descriptor
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
 from distinv.files.words import MONTHS, NO, YES
@@ -28,6 +29,7 @@ The text consists of an xlsx escape sequence, such as `_x000D_`, that overlaps w
 Rich text needs a stricter check, because there xlsxwriter corrupts every escape sequence.
 """
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
+"""Matches the numbers that a spreadsheet shows exactly as they are written."""
 _MONTHS = frozenset(month[:3] for month in MONTHS)
 _WORD = re.compile(r"[^\W\d_]+")
 
@@ -44,13 +46,18 @@ def as_text(text: str) -> str:
     if not text or _SMALL.fullmatch(text):
         return text
     folded = text.casefold()
-    is_odd = folded in YES | NO or (
-        any(char.isdigit() for char in text)
-        and all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(folded))
-    )
-    if is_odd or text[0] in "=+-@'" or text != text.strip():
+    has_special_start = text[0] in "=+-@'"
+    is_padded = text != text.strip()
+    if has_special_start or is_padded or folded in YES | NO or _resembles_number_or_date(folded):
         return '="' + text.replace('"', '""') + '"'
     return text
+
+
+def _resembles_number_or_date(folded: str) -> bool:
+    """Return whether lower-case text has digits, and only words as in `1e5`, `3 pm` or `mar-1`."""
+    if not any(char.isdigit() for char in folded):
+        return False
+    return all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(folded))
 
 
 @contextmanager
@@ -60,7 +67,8 @@ def replacing(path: Path) -> Iterator[Path]:
     Raises OSError on failure.
     """
     if path.exists() and not path.is_file():
-        raise OSError(0, "it is not a regular file")  # Renaming would replace a device or pipe.
+        # Renaming would replace a device or pipe.
+        raise OSError(0, Message("it is not a regular file"))
     # The name is unique, so that concurrent writers cannot mix their rows in one file.
     part = path.with_name(f".distinv-{token_hex(8)}.part")
     try:
@@ -89,7 +97,8 @@ def write_rows(
     """
     if format == "xlsx":
         return _write_workbook(path, columns, rows)
-    count, encoding = 0, "utf-8-sig" if bom else "utf-8"
+    count = 0
+    encoding = "utf-8-sig" if bom else "utf-8"
     # Only rejected JSON lines can contain lone surrogates. Stored text never does.
     with path.open("w", encoding=encoding, errors="backslashreplace", newline="") as file:
         # All text is quoted, because some readers would end a row at a bare carriage return.
@@ -118,13 +127,22 @@ def spreadsheet_rows(
         for column, cell in zip(columns, cells):
             if isinstance(cell, str) and (problem := _cell_problem(cell, is_csv=is_csv)):
                 raise InvalidRequest(
-                    f"cannot export the {column} of {row[0]!r} for a spreadsheet: {problem}. "
-                    "Export plain csv or jsonl instead."
+                    Message(
+                        "cannot export the {column} of {sku!r} for a spreadsheet: {problem}. "
+                        "Export plain csv or jsonl instead.",
+                        column=column,
+                        sku=row[0],
+                        problem=problem,
+                    )
                 )
         yield cells
 
 
 def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
+    """Return a value in a form that a spreadsheet neither rounds nor reinterprets.
+
+    Numbers with too many digits become text. CSV has no cell types, so its text needs `as_text`.
+    """
     if isinstance(value, dict):  # ASCII escapes would make the text up to six times as long.
         return json.dumps(value, sort_keys=True, ensure_ascii=False)
     if isinstance(value, int) and value >= EXACT_IN_A_CELL:
@@ -135,10 +153,17 @@ def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
 
 
 def _cell_problem(text: str, *, is_csv: bool) -> str:
+    """Return why a cell would truncate or corrupt this text, or "" if the text is safe."""
     if len(text.encode("utf-16-le")) > 2 * _CELL_CHARS_MAX:
-        return f"the text exceeds the limit of {_CELL_CHARS_MAX:,} characters per cell"
-    if not is_csv and (_MISENCODED.search(text) or (_is_xml(text) and re.search(_ESCAPE, text))):
-        return "the text contains control characters or _xHHHH_ sequences, which xlsx would alter"
+        return Message(
+            "the text exceeds the limit of {limit:,} characters per cell", limit=_CELL_CHARS_MAX
+        )
+    if is_csv:
+        return ""
+    if _MISENCODED.search(text) or (_is_xml(text) and re.search(_ESCAPE, text)):
+        return Message(
+            "the text contains control characters or _xHHHH_ sequences, which xlsx would alter"
+        )
     return ""
 
 
@@ -153,40 +178,59 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
         import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
     except ImportError:
         raise InvalidRequest(
-            "writing xlsx requires pip install 'distinv[excel]'; install it, or export as csv"
+            Message(
+                "writing xlsx requires pip install 'distinv[excel]'; install it, or export as csv"
+            )
         ) from None
-    count = 0
     options = {"constant_memory": True, "use_zip64": True}
     try:
         with path.open("wb") as file, xlsxwriter.Workbook(file, options) as book:
             book.set_properties({"created": EXPORTED_AT})  # This keeps the output reproducible.
-            sheet, text = book.add_worksheet(), book.add_format({"num_format": "@"})
-            sheet.set_column(0, 1, 30)
-            sheet.freeze_panes(1, 0)
-            sheet.write_row(0, 0, columns, book.add_format({"bold": True}))
-            for count, row in enumerate(rows, 1):
-                if count > _SHEET_ROWS_MAX:
-                    raise InvalidRequest(
-                        f"the export exceeds the limit of {_SHEET_ROWS_MAX:,} rows per sheet; "
-                        "export as csv instead"
-                    )
-                for column, value in enumerate(map(_cell, row)):
-                    if value in (None, ""):
-                        continue
-                    if isinstance(value, int | float):
-                        status = sheet.write_number(count, column, value)
-                    elif _is_xml(value):
-                        status = sheet.write_rich_string(count, column, "<", "r", value[2:], text)
-                    else:
-                        status = sheet.write_string(count, column, value, text)
-                    if status:  # xlsxwriter truncates or skips a cell instead of raising.
-                        raise InvalidRequest(
-                            f"the {columns[column]} of {row[0]!r} does not fit in a cell; export "
-                            "as csv instead"
-                        )
+            return _write_sheet(book, columns, rows)
     except xlsxwriter.exceptions.FileCreateError as error:
-        raise error.args[0] from None
+        raise error.args[0] from None  # Callers expect the OSError that xlsxwriter has wrapped.
+
+
+def _write_sheet(book: Any, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
+    """Add a sheet, and return its number of rows. Raises InvalidRequest rather than lose data."""
+    sheet = book.add_worksheet()
+    text_format = book.add_format({"num_format": "@"})  # Codes stay text even if they are edited.
+    sheet.set_column(0, 1, width=30)  # These are the SKU and the name.
+    sheet.freeze_panes(1, 0)
+    sheet.write_row(0, 0, columns, book.add_format({"bold": True}))
+    count = 0
+    for count, row in enumerate(rows, 1):
+        if count > _SHEET_ROWS_MAX:
+            raise InvalidRequest(
+                Message(
+                    "the export exceeds the limit of {limit:,} rows per sheet; "
+                    "export as csv instead",
+                    limit=_SHEET_ROWS_MAX,
+                )
+            )
+        for column, value in enumerate(map(_cell, row)):
+            if not _write_cell(sheet, count, column, value, text_format):
+                raise InvalidRequest(
+                    Message(
+                        "the {column} of {sku!r} does not fit in a cell; export as csv instead",
+                        column=columns[column],
+                        sku=row[0],
+                    )
+                )
     return count
+
+
+def _write_cell(sheet: Any, row: int, column: int, value: Any, text_format: Any) -> bool:
+    """Write a cell, and return whether it fitted. xlsxwriter truncates instead of raising."""
+    if value in (None, ""):
+        return True
+    if isinstance(value, int | float):
+        error_code = sheet.write_number(row, column, value)
+    elif _is_xml(value):  # In fragments, the text is escaped instead of being copied as markup.
+        error_code = sheet.write_rich_string(row, column, "<", "r", value[2:], text_format)
+    else:
+        error_code = sheet.write_string(row, column, value, text_format)
+    return not error_code
 
 
 def _cell(value: Any) -> Any:
