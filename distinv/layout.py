@@ -94,6 +94,7 @@ class Layout:
     """Whether a line without a location is rejected if other lines have one."""
     repeated_lines: Literal["once", "add"] | None = None
     unmatched_returns: Literal["receive", "skip"] | None = None
+    negative_stock: Literal["reject", "zero"] | None = None
     in_units: bool | None = None
     scans: bool = False
     """Whether each line stands for one unit."""
@@ -155,6 +156,8 @@ class Layout:
             options["columns"] = list(self.columns.values())
         if self.unmatched_returns:  # This is never guessed.
             options["unmatched_returns"] = self.unmatched_returns
+        if self.negative_stock:  # Nor is this.
+            options["negative_stock"] = self.negative_stock
         return options
 
     @classmethod

@@ -116,6 +116,7 @@ class AsyncInventory(AsyncMethods):
         repeated_lines: Literal["once", "add"] | None = None,
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
+        negative_stock: Literal["reject", "zero"] | None = None,
         layout: Layout | str | os.PathLike[str] | None = None,
         guess: bool = True,
     ) -> ImportReport:
@@ -161,6 +162,8 @@ class AsyncInventory(AsyncMethods):
                 restart or that several shops use.
             after_undo: Whether a file that was only partly undone is booked in full, or only as
                 far as the undo took it back.
+            negative_stock: Whether a negative quantity in a stock list or a count rejects its line,
+                which is the default, or counts as 0.
             layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
                 guessed about the columns. The other options override the layout.
             guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
@@ -199,6 +202,7 @@ class AsyncInventory(AsyncMethods):
                 repeated_lines=repeated_lines,
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
+                negative_stock=negative_stock,
                 guess=guess,
             ),
             RunOptions(

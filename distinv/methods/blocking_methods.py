@@ -2057,6 +2057,7 @@ class BlockingInventory:
         repeated_lines: Literal["once", "add"] | None = None,
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
+        negative_stock: Literal["reject", "zero"] | None = None,
         layout: Layout | str | os.PathLike[str] | None = None,
         guess: bool = True,
     ) -> ImportReport:
@@ -2102,6 +2103,8 @@ class BlockingInventory:
                 restart or that several shops use.
             after_undo: Whether a file that was only partly undone is booked in full, or only as
                 far as the undo took it back.
+            negative_stock: Whether a negative quantity in a stock list or a count rejects its line,
+                which is the default, or counts as 0.
             layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
                 guessed about the columns. The other options override the layout.
             guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
@@ -2144,6 +2147,7 @@ class BlockingInventory:
                 repeated_lines=repeated_lines,
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
+                negative_stock=negative_stock,
                 layout=layout,
                 guess=guess,
             )

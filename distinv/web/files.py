@@ -58,6 +58,7 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     repeated_lines: Literal["once", "add"] | None = None
     reference_prefix: str | None = None
     after_undo: Literal["rest", "all"] | None = None
+    negative_stock: Literal["reject", "zero"] | None = None
     count: int | None = None
     """Id of the stocktake that receives the counts."""
 

@@ -256,6 +256,7 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "repeated_lines": "once",
         "reference_prefix": "till 2/",
         "after_undo": "rest",
+        "negative_stock": "zero",
         "guess": False,
     }
     no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to", "layout"}

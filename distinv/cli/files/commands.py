@@ -29,6 +29,7 @@ _SHARED_OPTIONS = (
     "sheet",
     "layout",
     "guess",
+    "negative_stock",
 )
 _OWN_OPTIONS = (
     "kind",
@@ -175,6 +176,11 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         metavar="ID",
         help="unique id that prevents the import from being applied twice (default: a hash of "
         "the file; --kind set uses no id by default)",
+    )
+    parser.add_argument(
+        "--negative-stock",
+        choices=("reject", "zero"),
+        help="what to do with a negative quantity in a stock list or a count (default: reject)",
     )
     parser.add_argument(
         "--skip-errors",

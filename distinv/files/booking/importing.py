@@ -11,7 +11,8 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Generic, TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
+from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.api.backend import Backend
@@ -73,6 +74,8 @@ class Import(ABC):
         self._backend = backend
         self._claims = backend.claims
         self._table = table
+        if kind.wanted.subject == "stock" and table.options.negative_stock == "zero":
+            kind = evolve(kind, counts_negative_as_zero=True)
         self.kind = kind
         self._run = run
         if run.import_id:
@@ -262,6 +265,9 @@ class Import(ABC):
         if row.written or row.unit or row.sku in self._units.scaled_items:
             row = self._units.convert(row)
             self.kind.check(row.quantity)
+        if row.quantity < 0 and self.kind.counts_negative_as_zero:
+            self.first_pass.notes[Message("negative stock was counted as 0")] = None
+            row = replace(row, quantity=0)
         return row
 
     # --- outcomes -------------------------------------------------------------------------------

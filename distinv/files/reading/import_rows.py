@@ -335,6 +335,8 @@ class FileKind:
     """Id of the stocktake that the rows belong to."""
     location: str = MAIN
     """Location of the rows that name none. A stocktake allows no other."""
+    counts_negative_as_zero: bool = False
+    """Whether negative stock is valid. It becomes 0 later, after a level's lots are added up."""
 
     def read(self, row: Row) -> ImportRow:
         """Parse a row. Raises NothingToDo or InvalidRequest."""
@@ -379,15 +381,10 @@ class FileKind:
     def check(self, quantity: int) -> None:
         """Validate a quantity. Raises NothingToDo or InvalidRequest."""
         if self.wanted.subject == "stock":
-            if quantity < 0:
-                raise InvalidQuantity(
-                    Message(
-                        "the on-hand quantity cannot be negative ({quantity}). Some systems use "
-                        "negative stock for backorders; recount the item or enter 0.",
-                        quantity=quantity,
-                    )
-                )
-            rules.check_level(quantity)
+            if quantity >= 0:
+                rules.check_level(quantity)
+            elif not self.counts_negative_as_zero:
+                raise UnclearQuantity.of(_negative_stock_question(quantity))
         elif quantity == 0:
             raise NothingToDo(_ZERO_QUANTITY)
         elif self.name == "adjust":
@@ -400,6 +397,17 @@ class FileKind:
             raise UnclearQuantity.of(Question("kind", "negative", text, (adjust,)))
         else:
             rules.check_quantity(abs(quantity))  # A return is negative.
+
+
+def _negative_stock_question(quantity: int) -> Question:
+    """Ask before booking 0, because negative stock can also reveal a wrongly chosen column."""
+    text = Message(
+        "the on-hand quantity cannot be negative ({quantity}). Some systems use negative stock "
+        "for backorders; recount the item or enter 0.",
+        quantity=quantity,
+    )
+    as_zero = answer(Message("count negative stock as 0"), negative_stock="zero")
+    return Question("negative_stock", "", text, (as_zero,))
 
 
 _ITEM = ("name", "unit", "scale", "attributes", "discontinued", "barcode", "reorder_point")

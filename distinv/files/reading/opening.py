@@ -59,6 +59,7 @@ def open_by_layout(
         statuses=layout.statuses,
         repeated_lines=layout.repeated_lines,
         unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
+        negative_stock=options.negative_stock or layout.negative_stock,
     )
     # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
     is_resaved = layout.encoding and is_valid(path, "utf-8") and not is_valid(path, "ascii")

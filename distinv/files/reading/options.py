@@ -27,6 +27,7 @@ _CHOICES = {
     "unmatched_returns": ("receive", "skip"),
     "repeated_lines": ("once", "add"),
     "after_undo": ("rest", "all"),
+    "negative_stock": ("reject", "zero"),
 }
 
 
@@ -49,6 +50,7 @@ class ReadingOptions:
     unmatched_returns: str | None = None
     repeated_lines: str | None = None
     after_undo: str | None = None
+    negative_stock: str | None = None
     reference_prefix: str | None = None
     guess: bool = True
 

@@ -114,9 +114,10 @@ class Table:
         """Return the layout with everything that the options and the rows have added to it."""
         statuses = with_answers(self.words, self.options.statuses)
         returns: Any = self.options.unmatched_returns
+        negative_stock: Any = self.options.negative_stock
         decimal: Any = self.number_format.decimal or self.layout.decimal
         layout = evolve(self.layout, statuses=statuses, unmatched_returns=returns)
-        layout = evolve(layout, decimal=decimal, in_units=in_units)
+        layout = evolve(layout, decimal=decimal, in_units=in_units, negative_stock=negative_stock)
         return with_origins(layout, self.options, self.given_layout)
 
     @property
