@@ -76,3 +76,53 @@ def test_barcodes_survive_a_rollback_and_a_restart(tmp_path: Path) -> None:
 def test_invalid_barcodes_are_rejected(barcodes: Any) -> None:
     with pytest.raises(InvalidRequest, match="barcode"):
         calls.put_item("A", barcodes=barcodes)
+
+
+GTIN = f"0{OTHER}"
+SSCC = "106141411234567897"
+
+
+@pytest.mark.parametrize("start", ["", "]C1", "]d2", "]Q3", "]e0", "\x1d", "]d210LOT\x1d"])
+def test_gtin_is_found_after_any_gs1_element(shop: CheckedStore, start: str) -> None:
+    shop.put_item("A", barcodes=[OTHER])
+    dates = ["17271231", "11010101", "15271200", "1126010117271231", "17271231\x1d"]
+    others = [f"00{SSCC}", "2001", "3103000101", f"414{OTHER}", "21S01\x1d", "3012\x1d2007"]
+    for before in dates + others:
+        for after in ("", "10AB", "\x1d21X", "3103000500"):
+            assert found(shop, f"{start}{before}01{GTIN}{after}") == ["A"], (before, after)
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        f"(17)271231(01){GTIN}(10)AB",
+        f"(10) AB (01) {GTIN}",
+        f"17271231 01{GTIN} 10AB",
+        f"https://example.com/17/271231/01/{GTIN}",
+        f"https://example.com/00/{SSCC}?17=271231&01={GTIN}",
+    ],
+)
+def test_later_gtin_is_found_in_each_notation(shop: CheckedStore, code: str) -> None:
+    shop.put_item("A", barcodes=[OTHER])
+    assert found(shop, code) == ["A"]
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        pytest.param(f"]C11027123101{GTIN}", id="within a lot"),
+        pytest.param(f"]C117271231211727123101{GTIN}", id="within a serial number"),
+        pytest.param(f"]C117271201{GTIN}", id="01 is the day"),
+        pytest.param(f"]C11727123102{GTIN}3712", id="content of a carton"),
+        pytest.param(f"]A01727123101{GTIN}", id="symbology without GS1"),
+        pytest.param(f"1727133101{GTIN}", id="no date"),
+        pytest.param(f"00{SSCC[:-1]}001{GTIN}", id="no SSCC"),
+        pytest.param(f"1727123101{GTIN}7", id="too long"),
+        pytest.param(f"https://example.com/search?01={GTIN}", id="no Digital Link"),
+    ],
+)
+def test_digits_that_only_resemble_a_gtin_element_find_nothing(
+    shop: CheckedStore, code: str
+) -> None:
+    shop.put_item("A", barcodes=[OTHER])
+    assert found(shop, code) == []

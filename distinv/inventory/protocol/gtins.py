@@ -9,14 +9,30 @@ from distinv.inventory.protocol.barcodes import normal_form
 _AIM_PREFIX = re.compile(r"^\][A-Za-z][0-9]")
 _ELEMENT = re.compile(r"(?:^01|\x1d01|\(01\) ?)([0-9]{14})(?=$|[\x1d( ]|[0-9]{2}.)")
 _DIGITAL_LINK = re.compile(r"(?i)https?://[^?#]+?/(?:01|gtin)/([0-9]{8,14})(?:$|[/?#])")
+_DIGITAL_LINK_ATTRIBUTE = re.compile(
+    r"(?i)https?://[^?#]+?/[0-9]{2,4}/[^/?#]++\?(?:[^&#]*+&)*?01=([0-9]{14})(?:$|[&#])"
+)
+"""Matches a link whose path has another element, such as a pallet's SSCC, and its query a GTIN."""
+_GS1_AIM_PREFIX = re.compile(r"^\](?:C1|d[25]|e[0-2]|J1|Q[34])")
+_FIXED_LENGTH_ELEMENT = re.compile(
+    r"""(?:
+        1[123567] [0-9]{2} (?:0[1-9]|1[0-2]) (?:[0-2][0-9]|3[01])  # A date, whose day may be 00.
+      | 20 [0-9]{2}                                                # A variant.
+      | 3[1-6][0-9][0-5] [0-9]{6}                                  # A weight or another measure.
+      | 00 (?P<sscc>[0-9]{18})
+      | 0[23] (?P<other_gtin>[0-9]{14})
+      | 41[0-7] (?P<location>[0-9]{13})
+    )[ ]?""",
+    re.VERBOSE,
+)
+"""Matches the GS1 elements that no separator has to follow. Each group ends in a check digit."""
 _GROUPING = re.compile(r"^ISBN(?:-1[03])?:?|[- \u2010-\u2013]")
 
 
 def gtin_of(text: str) -> str | None:
     """Return the GTIN in a cell or a scan, or None if it has none with a valid check digit."""
-    text = _AIM_PREFIX.sub("", text.strip())
-    if found := _DIGITAL_LINK.match(text) or _ELEMENT.search(text):
-        text = found[1]
+    text = text.strip()
+    text = _gs1_gtin(text) or _AIM_PREFIX.sub("", text)
     digits = _GROUPING.sub("", text)
     if not text.isdigit() and _is_isbn_10(digits):
         return next(filter(has_check_digit, [f"978{digits[:9]}{last}" for last in range(10)]))
@@ -25,6 +41,37 @@ def gtin_of(text: str) -> str | None:
         return None
     digits = digits.zfill(8 if len(digits) <= 8 else 12)
     return next(filter(has_check_digit, [_expanded(digits), digits]), None)
+
+
+def _gs1_gtin(scan: str) -> str | None:
+    """Return the value of the element (01) in a GS1 code, wherever it is among the elements."""
+    if len(scan) <= 14:  # Most codes are too short, and an import may test a million of them.
+        return None
+    text = _AIM_PREFIX.sub("", scan)
+    found = (
+        _DIGITAL_LINK.match(text) or _ELEMENT.search(text) or _DIGITAL_LINK_ATTRIBUTE.match(text)
+    )
+    if found:
+        return found[1]
+    # The prefix of any other symbology stays, so that its digits are not taken for elements.
+    for elements in _GS1_AIM_PREFIX.sub("", scan).split("\x1d"):
+        if found := _ELEMENT.match(_after_fixed_length_elements(elements)):
+            return found[1]
+    return None
+
+
+def _after_fixed_length_elements(elements: str) -> str:
+    """Skip the leading elements whose length is known, as far as they are valid.
+
+    Any other element, such as a lot, runs to the next separator, so a `01` in it is only data.
+    """
+    position = 0
+    while element := _FIXED_LENGTH_ELEMENT.match(elements, position):
+        identifier = element["sscc"] or element["other_gtin"] or element["location"]
+        if identifier and not has_check_digit(identifier):
+            break
+        position = element.end()
+    return elements[position:]
 
 
 def spellings(code: str) -> list[str]:
