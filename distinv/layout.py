@@ -79,6 +79,7 @@ class Layout:
     statuses: Mapping[str, str] = field(factory=dict, hash=False)
     words: Mapping[str, Meaning] = field(factory=dict, hash=False)
     """The known words of orders, in lower case and without spaces. `statuses` overrides them."""
+    times: Mapping[str, str] = field(factory=dict, hash=False)
     format: Literal["csv", "json", "jsonl", "xlsx"] | None = None
     encoding: str | None = None
     separator: str | None = None
@@ -158,6 +159,8 @@ class Layout:
             options["unmatched_returns"] = self.unmatched_returns
         if self.negative_stock:  # Nor is this.
             options["negative_stock"] = self.negative_stock
+        if self.times:  # Times are never guessed either.
+            options["times"] = dict(self.times)
         return options
 
     @classmethod
@@ -210,7 +213,7 @@ class Layout:
         """Return the text of a layout file."""
         settings = self.to_dict()
         table_lines = []
-        for name in ("columns", "statuses", "words", "guessed"):
+        for name in ("columns", "statuses", "times", "words", "guessed"):
             if name in settings:
                 table_lines += ["", f"[{name}]", *_entries(settings.pop(name))]
         for rule in settings.pop("skip", ()):

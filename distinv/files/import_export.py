@@ -20,6 +20,7 @@ from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
 from distinv.files.reading.opening import above_headings, check_options, open_by_layout
 from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.timing.unused import check_unused_times
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.rules import is_text
 from distinv.layout import Layout
@@ -57,6 +58,8 @@ async def import_file(
         booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
         with closing(booking):
             await booking.prepare()
+            if isinstance(booking, BatchImport):
+                await check_unused_times(backend, table, booking.pending_rows)
             changes = await job.preview.largest_changes(backend)
             if not run.dry_run and not job.is_stopped:
                 await booking.send(show, skip=run.on_error == "skip")

@@ -7,7 +7,7 @@ from typing import Any
 
 from distinv.errors import InvalidRequest
 
-_PAIRS = {"columns": "map", "statuses": "status"}
+_PAIRS = {"columns": "map", "statuses": "status", "times": "when"}
 """Names under which the entries of a mapping are given, one `KEY=VALUE` at a time."""
 
 
@@ -33,6 +33,11 @@ def column_mapping(entries: Iterable[str]) -> dict[str, str]:
 def status_mapping(entries: Iterable[str]) -> dict[str, Any]:
     """Parse `NAME=MEANING` entries. Raises InvalidRequest."""
     return _mapping(entries, "NAME=MEANING, such as Versandt=sold")
+
+
+def time_mapping(entries: Iterable[str]) -> dict[str, str]:
+    """Parse `HEADING=HOW` entries. Raises InvalidRequest."""
+    return _mapping(entries, "HEADING=HOW, such as Datum=use")
 
 
 def column_list(text: str) -> list[str]:

@@ -2051,6 +2051,8 @@ class BlockingInventory:
         count: int | Count | None = None,
         refused_to: str | os.PathLike[str] | None = None,
         statuses: Mapping[str, StatusMeaning] | None = None,
+        times: Mapping[str, str] | None = None,
+        occurred_at: datetime | None = None,
         changed_orders: Literal["update", "add", "skip"] | None = None,
         archived_orders: Literal["new", "skip"] | None = None,
         unmatched_returns: Literal["receive", "skip"] | None = None,
@@ -2094,6 +2096,10 @@ class BlockingInventory:
             refused_to: File to write the rejected lines to, each with its error.
             statuses: Meaning of the file's order statuses or movement types, such as
                 `{"Versandt": "sold", "Fehlgeschlagen": "skip"}`.
+            times: Treatment of a column of dates, such as `{"Counted at": "use"}`. The values are
+                "use", "ignore", and "day-start" or "day-end" for dates without a time. Append
+                ",dmy" or ",mdy" for dates such as 03/02/2026.
+            occurred_at: Timezone-aware time of the count or movement in lines that state none.
             changed_orders: Treatment of an order that was booked before with other lines.
             archived_orders: Treatment of an order that may have been booked in the archived part
                 of the history.
@@ -2141,6 +2147,8 @@ class BlockingInventory:
                 count=count,
                 refused_to=refused_to,
                 statuses=statuses,
+                times=times,
+                occurred_at=occurred_at,
                 changed_orders=changed_orders,
                 archived_orders=archived_orders,
                 unmatched_returns=unmatched_returns,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 from urllib.parse import quote
@@ -13,7 +14,13 @@ from starlette.responses import Response
 
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import asking, respelled, respelled_report
-from distinv.files.text_options import as_text, column_list, column_mapping, status_mapping
+from distinv.files.text_options import (
+    as_text,
+    column_list,
+    column_mapping,
+    status_mapping,
+    time_mapping,
+)
 from distinv.layout import Layout
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
@@ -52,6 +59,10 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """Column names of a file without headings, such as `sku,quantity`."""
     status: list[str] = []
     """Meaning of a status, as `NAME=MEANING`."""
+    when: list[str] = []
+    """Treatment of a column of dates, as `HEADING=use`, `day-start`, `day-end` or `ignore`."""
+    occurred_at: datetime | None = None
+    """Time of the lines that state none."""
     changed_orders: Literal["update", "add", "skip"] | None = None
     archived_orders: Literal["new", "skip"] | None = None
     unmatched_returns: Literal["receive", "skip"] | None = None
@@ -66,6 +77,7 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
         """Return the keyword arguments of `import_file`. Raises InvalidRequest."""
         found = msgspec.structs.asdict(self)
         found["statuses"] = status_mapping(found.pop("status")) or None
+        found["times"] = time_mapping(found.pop("when")) or None
         found["columns"] = column_mapping(found.pop("map")) or None
         if self.columns is not None:
             if self.map or "=" in self.columns:

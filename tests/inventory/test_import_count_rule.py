@@ -75,7 +75,8 @@ def test_set_import_dates_only_counts_and_predicts_no_false_shortage(shop):
     rows = SHEET, f"A,20,count,{NINE}", "B,20,,2026-03-01"
     report = shop.load("set", *rows, dry_run=True)
     assert (report.errors, [each.sku for each in report.largest_changes]) == ((), ["B"])
-    assert sum("occurred_at" in note for note in report.notes) == 2
+    assert sum("occurred_at" in note for note in report.notes) == 3
+    assert any("the stock of 'B' has changed" in note for note in report.notes)
     shop.load("set", *rows)
     assert shop.stock("AB") == [70, 20]
     assert "date and time" in shop.load("set", SHEET, "A,1,count,2026-03-01").errors[0].message

@@ -7,6 +7,7 @@ import json
 import re
 import shutil
 import subprocess
+from datetime import UTC, datetime
 from functools import cache
 from io import BytesIO
 from unittest.mock import Mock
@@ -253,6 +254,8 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "changed_orders": "skip",
         "archived_orders": "new",
         "unmatched_returns": "receive",
+        "occurred_at": datetime(2026, 3, 2, 8, tzinfo=UTC),
+        "times": {"Counted at": "day-end,mdy"},
         "repeated_lines": "once",
         "reference_prefix": "till 2/",
         "after_undo": "rest",
@@ -265,7 +268,7 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
     run("import", "file", "--kind", "orders", *shell_words(as_options(options)))
     assert called.call_args.kwargs.items() >= options.items()
     query = {
-        name: [value] if name in ("map", "status") else value
+        name: [value] if name in ("map", "status", "when") else value
         for name, value in parse_qsl(as_query(options))
     }
     parsed = msgspec.convert(query, ImportOptions, strict=False)

@@ -13,7 +13,7 @@ from distinv.cli.files.undo import run_undo
 from distinv.cli.options import Commands, add_client, add_partitions
 from distinv.cli.output import print_json, say, show_lines
 from distinv.cli.problems import DONE, REJECTED, describe, exit_status
-from distinv.cli.times import add_moment
+from distinv.cli.times import add_moment, exact_time
 from distinv.errors import AnswerNeeded, InvalidRequest
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ _SHARED_OPTIONS = (
     "sheet",
     "layout",
     "guess",
+    "occurred_at",
     "negative_stock",
 )
 _OWN_OPTIONS = (
@@ -218,6 +219,22 @@ def _add_mapping(parser: argparse._ActionsContainer) -> None:
         "return or skip for orders, and in, out or skip for movements (can be repeated)",
     )
     parser.add_argument(
+        "--when",
+        metavar="HEADING=HOW",
+        action="append",
+        default=[],
+        help="book the lines at the times in a column, as in --when 'Counted at=use'. HOW is use, "
+        "ignore, or day-start or day-end for dates without a time. Append ,dmy or ,mdy for dates "
+        "such as 03/02/2026 (can be repeated)",
+    )
+    parser.add_argument(
+        "--occurred-at",
+        metavar="TIME",
+        type=exact_time,
+        help="time of the count or movement in lines that state none, such as 2026-01-31T08:00 "
+        "(default: now)",
+    )
+    parser.add_argument(
         "--remember",
         metavar="NAME",
         help="read the file by the layout with this name, and save the layout that was used",
@@ -303,12 +320,14 @@ def _show_report(report: ImportReport, kind: str, *, restarts: bool) -> None:
 def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> ImportReport:
     """Import with the arguments that the user has set, leaving the rest to be detected."""
     from distinv.cli.files.import_run import import_by_layout
+    from distinv.files.text_options import time_mapping
 
     given = {
         **{name: getattr(options, name) for name in _SHARED_OPTIONS},
         "on_error": "skip" if options.skip_errors else "stop",
         "separator": _separator_of(options),
         "refused_to": options.refused,
+        "times": time_mapping(options.when) or None,
         **_mappings_of(options),
         **arguments,
     }

@@ -192,6 +192,14 @@ class BatchImport(Import):
             if kept or (active and self.tally.keeps_problems):
                 yield Batch(number, kept)
 
+    def pending_rows(self) -> Iterator[ImportRow]:
+        """Yield the rows that could still be dated. A rerun must repeat its first run exactly."""
+        if self._is_rerun:
+            return
+        for row in self._rows():
+            if row.line not in self.tally.ignored:  # A rejection may be due to the missing time.
+                yield row
+
     def _chunks(self) -> Iterator[list[ImportRow]]:
         """Split the rows by count and size. The same rows always give the same chunks."""
         rows = self._rows()

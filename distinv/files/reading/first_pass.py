@@ -17,6 +17,7 @@ from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.row_reader import Lot, Row
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
+from distinv.files.timing.dating import dated_rows
 from distinv.files.words import FRACTIONAL_UNITS, PIECES
 from distinv.layout import IGNORE
 from distinv.model import Question
@@ -105,7 +106,7 @@ class FirstPass:
     def _rows(self) -> Iterator[Row]:
         """Yield the table's rows. If it asks a question, add those about single lines."""
         try:
-            yield from self.table.rows()
+            yield from dated_rows(self.table)
         except AnswerNeeded as error:
             # There will be no report, so the error must also show what the lines have revealed.
             if self.table.is_json and error.questions[0].kind == "missing_column":

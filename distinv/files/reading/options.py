@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any, get_args
 
 from attrs import evolve, frozen
 
 from distinv._util.messages import Message, join_messages
+from distinv.api.arguments import time_us_of
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import check_separator
 from distinv.files.reading.columns import (
@@ -15,6 +17,7 @@ from distinv.files.reading.columns import (
     numbered_labels,
     positions_of,
 )
+from distinv.files.timing.choices import check_times
 from distinv.layout import DETECTED_OPTIONS, IGNORE, Layout
 from distinv.model import StatusMeaning
 
@@ -45,6 +48,10 @@ class ReadingOptions:
     create: bool | None = None
     statuses: Mapping[str, str] | None = None
     """The meaning of order statuses, directions and tracking flags. See `StatusMeaning`."""
+    times: Mapping[str, str] | None = None
+    """The treatment of columns of dates, by heading. See `timing.choices`."""
+    occurred_at: datetime | None = None
+    """The time of the lines that state none."""
     changed_orders: str | None = None
     archived_orders: str | None = None
     unmatched_returns: str | None = None
@@ -75,6 +82,10 @@ def check_options(options: ReadingOptions) -> None:
         )
     if options.statuses is not None:
         _check_statuses(options.statuses)
+    if options.times is not None:
+        check_times(options.times)
+    if options.occurred_at is not None:
+        time_us_of(options.occurred_at)  # This rejects a time without a zone.
 
 
 def _check_statuses(statuses: object) -> None:
@@ -121,6 +132,7 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
         layout,
         columns=roles,
         statuses=with_answers(layout.statuses, options.statuses),
+        times=with_answers(layout.times, options.times),
         repeated_lines=repeated_lines,
         scans=layout.scans and not has_quantities,
     )

@@ -116,9 +116,14 @@ class Table:
         returns: Any = self.options.unmatched_returns
         negative_stock: Any = self.options.negative_stock
         decimal: Any = self.number_format.decimal or self.layout.decimal
-        layout = evolve(self.layout, statuses=statuses, unmatched_returns=returns)
+        layout = evolve(self.layout, statuses=statuses, times=self.times, unmatched_returns=returns)
         layout = evolve(layout, decimal=decimal, in_units=in_units, negative_stock=negative_stock)
         return with_origins(layout, self.options, self.given_layout)
+
+    @property
+    def times(self) -> dict[str, str]:
+        """The treatment of columns of dates. The options override the layout, and come last."""
+        return with_answers(self.layout.times, self.options.times)
 
     @property
     def headings(self) -> list[str]:

@@ -1,0 +1,164 @@
+"""Give rows the times that the options `times` and `occurred_at` select."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime, time
+from time import tzname
+
+from distinv._util.messages import Message, text_of
+from distinv._util.times import DAY_END as LAST_INSTANT
+from distinv._util.times import UnclearTime, parse_time
+from distinv.errors import InvalidRequest
+from distinv.files.questions import asking
+from distinv.files.reading.cell_formats import is_blank, is_total
+from distinv.files.reading.columns import positions_of
+from distinv.files.reading.table import Row, Table
+from distinv.files.timing.choices import DAY_END, MONTH_FIRST, USE, Choice, answers_for, check_times
+from distinv.files.timing.columns import TimeColumn, time_columns
+from distinv.files.timing.spellings import read_time
+from distinv.inventory.protocol.history import COUNT
+from distinv.layout import IGNORE
+from distinv.model import Question
+
+
+def choices_for(table: Table, columns: list[TimeColumn]) -> dict[str, Choice]:
+    """Return the choices that a person has made for these columns, by their labels in this file."""
+    times = table.times
+    labels = [column.label for column in columns]
+    positions = positions_of(times, labels)
+    return {labels[positions[name]]: Choice.of(times[name]) for name in times if name in positions}
+
+
+def chosen_column(table: Table) -> TimeColumn | None:
+    """Return the column that dates the lines. Of several, the latest answer counts."""
+    wanted = [name for name, text in table.times.items() if Choice.of(text).use != IGNORE]
+    if not wanted or table.kind == "items":
+        return None
+    columns = [column for column in time_columns(table) if column.day_place is not None]
+    positions = positions_of(wanted, [column.label for column in columns])
+    for name in reversed(wanted):
+        if name in positions:
+            return columns[positions[name]]
+    table.notes.append(Message("the file has no dates under {label!r:.60}", label=wanted[-1]))
+    return None
+
+
+def dated_rows(table: Table) -> Iterator[Row]:
+    """Return the table's rows, with an `occurred_at` wherever the options give one."""
+    check_times(table.times)  # A layout may have been edited.
+    column = chosen_column(table)
+    if column is None and table.options.occurred_at is None:
+        return table.rows()
+    if column is None:
+        return _completed(table, table.rows())
+    choice = _settled(column, choices_for(table, [column])[column.label])
+    if table.wanted.subject == "stock":
+        return _completed(table, _at_earliest_shelves(column, choice))
+    return _completed(table, _with_times(column, choice))
+
+
+def _settled(column: TimeColumn, choice: Choice) -> Choice:
+    """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
+    spelling = column.spelling()
+    orders = [choice.order] if choice.order in spelling.orders else spelling.orders
+    if len(orders) > 1:
+        text = Message(
+            "the dates in column {label!r:.60} may start with the day or with the month",
+            label=column.label,
+        )
+    elif choice.use == USE and not spelling.has_clock:
+        text = Message("the dates in column {label!r:.60} have no time of day", label=column.label)
+    else:
+        return Choice(choice.use, orders[0])
+    answers = answers_for(column.label, orders, has_clock=spelling.has_clock)
+    raise asking(Question("time", column.label, text, answers))
+
+
+def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
+    """Yield the rows with the times of their lines. An unreadable time makes its row invalid."""
+    texts = column.texts()
+    line = 0
+    text = ""
+    for row in column.table.rows():
+        while line < row.line:  # A line can give no row, or several.
+            line, text = next(texts)
+        if text and not row.problem and not row.skip:
+            try:
+                row.values["occurred_at"] = _instant_of(text, choice)
+            except InvalidRequest as error:
+                if not is_total(str(row.values.get("sku", "total"))):  # A footer needs no time.
+                    row = Row(row.line, row.values, text_of(error))
+        yield row
+
+
+def _instant_of(text: str, choice: Choice) -> datetime:
+    """Convert a cell to an exact time. Raises InvalidRequest."""
+    written = read_time(text, month_first=choice.order == MONTH_FIRST)
+    if written is None:
+        raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
+    if written.clock is None:  # Among cells with times, this is how a workbook gives midnight.
+        return parse_time(str(written.day), LAST_INSTANT if choice.use == DAY_END else time.min)
+    if written.clock.zone_name in ("", *tzname):
+        with suppress(UnclearTime):
+            return parse_time(f"{written.day} {written.clock.time}")
+    raise InvalidRequest(
+        Message(
+            "the time {text!r:.60} is ambiguous; write it with an offset such as +01:00", text=text
+        )
+    )
+
+
+def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
+    """Yield a sheet's rows, each at the earliest time of its level, as `add=True` would have it."""
+    earliest: dict[tuple[str, str], datetime] = {}
+    for row in _with_times(column, choice):
+        counted_at = row.values.get("occurred_at")
+        if isinstance(counted_at, datetime):
+            level = _level_of(row)
+            earliest[level] = min(counted_at, earliest.get(level, counted_at))
+    has_several_times = False
+    for row in _with_times(column, choice):
+        counted_at = earliest.get(_level_of(row))
+        if counted_at is not None:
+            has_several_times |= row.values.get("occurred_at") != counted_at
+            row.values["occurred_at"] = counted_at
+        yield row
+    if has_several_times:
+        column.table.notes.append(
+            Message("the lines of each item have the earliest of their times")
+        )
+
+
+def _level_of(row: Row) -> tuple[str, str]:
+    return str(row.values.get("sku")), str(row.values.get("location"))
+
+
+def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
+    """Give the option `occurred_at` to rows without a time, and make dated `set` rows counts."""
+    default = table.options.occurred_at
+    undated_line = 0
+    for row in rows:
+        values = row.values
+        if default is not None and is_blank(values.get("occurred_at")):
+            values["occurred_at"] = default
+        if "occurred_at" not in values:
+            if not undated_line and not row.problem and not row.skip:
+                undated_line = row.line
+        elif table.kind == "set":
+            _mark_as_count(row)
+        yield row
+    if undated_line and table.kind != "orders":  # An order has the time of its first line.
+        note = Message(
+            "lines without a time are booked as of now (see line {line})", line=undated_line
+        )
+        table.notes.append(note)
+
+
+def _mark_as_count(row: Row) -> None:
+    """Give a row the only reason with which `set_on_hand` uses a time. Its own goes to the note."""
+    reason = row.values.get("reason", COUNT)
+    if reason != COUNT:
+        row.values["note"] = f"{reason} {row.values.get('note', '')}".strip()
+    row.values["reason"] = COUNT

@@ -1,0 +1,163 @@
+"""Find figures in a count sheet or stock list whose levels have changed since their times.
+
+A date may also be that of the last delivery or the last edit, beside figures that are current. The
+figures tell the cases apart: they agree either with the books at their time, or with today's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from attrs import define
+
+from distinv.api import paging, query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.files.checking.preview import Key, key_of
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.timing.lines import Doubt, LineTimes
+from distinv.files.timing.spellings import Period
+from distinv.inventory.protocol.history import COUNT
+from distinv.model import LedgerEntry, datetime_of
+
+_PAGES_FOR_RECENT = 50
+_PAGES_FOR_OLD = 2
+"""The ledger pages to read. Old dates are rarely those of a count, and reach back indefinitely."""
+_SINGLE_LEVELS = 20
+"""Up to this many levels, one query for each is cheaper than reading the whole ledger."""
+
+
+@define
+class _Level:
+    """A level in the file, and its history since the file's time, read from newest to oldest."""
+
+    row: ImportRow
+    period: Period
+    figure: int = 0
+    on_hand: int | None = None
+    """The present stock, or None until an entry has been read."""
+    moved_after: int = 0
+    moved_during: int = 0
+    """The net movement within the period, such as on the day of a date without a time."""
+    overwrite: LedgerEntry | None = None
+    """A later count or `set_on_hand`, before which no entry matters."""
+
+    def add(self, entry: LedgerEntry) -> None:
+        """Take the level's next older ledger entry into account."""
+        if self.on_hand is None:
+            self.on_hand = entry.on_hand_after
+        happened_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))
+        if self.overwrite is not None or happened_us <= self.period.start_us:
+            return
+        if entry.kind in ("set_on_hand", "apply_count"):
+            self.overwrite = entry
+        elif self._is_after(happened_us):
+            self.moved_after += entry.delta
+        else:
+            self.moved_during += entry.delta
+
+    def _is_after(self, time_us: int) -> bool:
+        return time_us >= self.period.end_us
+
+    @property
+    def is_recounted(self) -> bool:
+        """Whether a later physical count has found another figure."""
+        entry = self.overwrite
+        if entry is None or entry.on_hand_after == self.figure or self.fits_now:
+            return False
+        is_count = entry.kind == "apply_count" or entry.reason == COUNT
+        return is_count and self._is_after(time_us_of(entry.occurred_at or entry.at))
+
+    @property
+    def fits_now(self) -> bool:
+        return self.figure == self.on_hand
+
+    @property
+    def fits_then(self) -> bool:
+        """Whether the figure equals the books at the start or end of its period, and not now."""
+        if self.on_hand is None or self.fits_now:
+            return False
+        return self.on_hand - self.figure in (
+            self.moved_after,
+            self.moved_after + self.moved_during,
+        )
+
+    @property
+    def is_affected(self) -> bool:
+        return bool(self.moved_after or self.moved_during or self.is_recounted)
+
+
+class SheetCheck:
+    """Compares the figures of a file with the ledger."""
+
+    def __init__(self, backend: Backend, rows: Callable[[], Iterable[ImportRow]]) -> None:
+        """`rows` yields the rows to be booked."""
+        self._backend = backend
+        self._rows = rows
+        self.is_incomplete = False
+        """Whether too much has been booked since a recent time to check every level."""
+
+    async def doubt(self, times: LineTimes, now_us: int) -> Doubt | None:
+        """Return a row whose level has changed since its time. `now_us` is the ledger's end."""
+        if times.earliest_us >= now_us:
+            return None
+        levels = await self._backend.run_blocking(partial(self._levels, times, now_us))
+        is_recent = times.are_recent(now_us)
+        if len(levels) <= _SINGLE_LEVELS:
+            await self._read_singly(levels)
+        elif not await self._read(levels, _PAGES_FOR_RECENT if is_recent else _PAGES_FOR_OLD):
+            self.is_incomplete |= is_recent
+            unseen = [key for key, level in levels.items() if level.on_hand is None]
+            await self._read_singly({key: levels[key] for key in unseen[:_SINGLE_LEVELS]})
+        return _judge([level for level in levels.values() if level.is_affected], is_recent)
+
+    def _levels(self, times: LineTimes, now_us: int) -> dict[Key, _Level]:
+        """Return the levels whose time precedes the ledger's end, with their shelves added up."""
+        levels: dict[Key, _Level] = {}
+        for row in self._rows():
+            key = key_of(row)
+            period = times.of(row.line)
+            if period is not None and period.start_us < now_us:
+                level = levels.setdefault(key, _Level(row, period))
+                level.period = min(level.period, period)
+            if key in levels:
+                levels[key].figure += row.quantity
+        return levels
+
+    async def _read_singly(self, levels: dict[Key, _Level]) -> None:
+        """Read the latest entries of each level, however much else the ledger has."""
+        for (sku, location), level in levels.items():
+            query = query_builders.ledger(sku=sku, location=location, newest_first=True, limit=20)
+            for entry in await self._backend.query(query):
+                level.add(entry)
+
+    async def _read(self, levels: dict[Key, _Level], pages_max: int) -> bool:
+        """Read the ledger back to the earliest time. Return False if that takes too many pages."""
+        earliest = datetime_of(min(level.period.start_us for level in levels.values()))
+        # `since` would be rejected if that time is archived.
+        pages = paging.pages(self._backend, partial(query_builders.ledger, newest_first=True))
+        for _ in range(pages_max):
+            page = await anext(pages)
+            for entry in page:
+                if level := levels.get((entry.sku, entry.location)):
+                    level.add(entry)
+            if page.next is None or any(entry.at <= earliest for entry in page):
+                return True
+        return False
+
+
+def _judge(affected: list[_Level], is_recent: bool) -> Doubt | None:
+    """Decide from the levels that have changed since their times whether the figures are old."""
+    # A list that repeats an overwritten figure may just come from a system that restocks daily.
+    old = [level for level in affected if level.fits_then and level.overwrite is None]
+    current = [level for level in affected if level.fits_now]
+    if len(old) > len(current):
+        return Doubt(old[0].row, is_serious=True)
+    differing = [level for level in affected if not level.fits_now]
+    if is_recent and len(old) == len(current):  # The figures do not tell, but the times look fresh.
+        for level in differing:
+            if level.is_recounted or (level.moved_after and level.overwrite is None):
+                return Doubt(level.row, is_serious=True)
+    doubtful = differing or [level for level in current if level.moved_after and is_recent]
+    return Doubt(doubtful[0].row, is_serious=False) if doubtful else None

@@ -1,0 +1,168 @@
+"""Read dates and times as people and spreadsheets write them."""
+
+from __future__ import annotations
+
+import re
+from datetime import date, datetime, time, timedelta
+from functools import lru_cache
+from typing import NamedTuple
+
+from distinv.config import SECOND
+
+_CELL_CHARS_MAX = 60
+"""A longer cell is prose, even if it mentions a date."""
+_CLOCK = re.compile(
+    r"""(?:^|[ T]) (?P<hour>\d\d?) [:.h] (?P<minute>\d\d) (?:[:.] (?P<second>\d\d(?:[.,]\d+)?))?
+    \s* (?:(?P<half>[ap])\.?m\.?|uhr|h)?
+    \s* (?P<zone>[a-z]{1,5})? (?P<offset>[+-]\d\d(?::?\d\d)?)? $""",
+    re.VERBOSE | re.IGNORECASE,
+)
+_WEEKDAY = r"(?:[^\W\d]{2,10}\.?,? )??"
+_NAME = r"(?P<month>[^\W\d]{3,10})\.?"
+_YEAR = r"(?P<year>(?:\d\d){1,2})"
+_DAY_FORMS = (
+    r"(?P<year>\d{4})[-/.年] ?(?P<month>\d\d?)[-/.月] ?(?P<day>\d\d?)[.日]?",
+    r"(?P<year>20\d\d)(?P<month>\d\d)(?P<day>\d\d)",
+    r"(?P<day>\d\d?)\. ?(?P<month>\d\d?)\. ?" + _YEAR,
+    r"(?P<day>\d\d?)(?P<either_order>[-/])(?P<month>\d\d?)[-/]" + _YEAR,
+    r"(?P<day>\d\d?)[a-z]{0,2}[-./ ]+(?:de )?" + _NAME + r"[-,/ ]+(?:de )?" + _YEAR,
+    _NAME + r"[- ](?P<day>\d\d?)[a-z]{0,2}[-, ]+" + _YEAR,
+)
+_DAYS = [re.compile(_WEEKDAY + form) for form in _DAY_FORMS]
+_MONTH_PREFIXES = (
+    ("jan", "jän", "gen", "ene"),
+    ("feb", "fév", "fev"),
+    ("mar", "mär", "mrz", "maa", "mrt"),
+    ("apr", "avr", "abr"),
+    ("may", "mai", "mag", "mei"),
+    ("jun", "juin", "giu"),
+    ("jul", "juil", "lug"),
+    ("aug", "aoû", "ago"),
+    ("sep", "set"),
+    ("oct", "okt", "ott", "out"),
+    ("nov",),
+    ("dec", "dez", "déc", "dic"),
+)
+_YEARS = range(1971, 3000)
+"""Other years are placeholders for "never", or parts of codes."""
+_OFFSETS = {
+    "Z": "Z",
+    "UTC": "Z",
+    "GMT": "Z",
+    "CET": "+01",
+    "CEST": "+02",
+    "PST": "-08",
+    "PDT": "-07",
+}
+"""The zones that shops name in their exports. Many other abbreviations have several meanings."""
+
+
+class Clock(NamedTuple):
+    """A time of day."""
+
+    time: time
+    precision_us: int
+    zone_name: str
+    """An abbreviation such as CST, which does not determine an offset, or else empty."""
+
+
+class Period(NamedTuple):
+    """The instants that a cell can mean: a second, a minute or a whole day."""
+
+    start_us: int
+    end_us: int
+
+
+class WrittenTime(NamedTuple):
+    day: date
+    clock: Clock | None
+
+    def period(self) -> Period:
+        if self.clock is None:
+            following = self.day + timedelta(days=1)
+            return Period(_instant_us(self.day, time.min), _instant_us(following, time.min))
+        start_us = _instant_us(self.day, self.clock.time)
+        return Period(start_us, start_us + self.clock.precision_us)
+
+
+def _instant_us(day: date, clock: time) -> int:
+    """Convert to microseconds since 1970. A time without an offset is local."""
+    return int(datetime.combine(day, clock).timestamp() * SECOND)
+
+
+def read_time(text: str, *, month_first: bool = False) -> WrittenTime | None:
+    """Read a date with an optional time of day. `month_first` settles one such as 03/02/2026."""
+    if len(text) > _CELL_CHARS_MAX:
+        return None
+    found = _CLOCK.search(text, pos=len("1.1.26"))  # A date such as 02.03.26 resembles a time.
+    if found is None:
+        day = _read_day(text, month_first)
+        return None if day is None else WrittenTime(day, None)
+    day = _read_day(text[: found.start()], month_first)
+    clock = _clock_of(found)
+    if day is None or clock is None:
+        return None
+    return WrittenTime(day, clock)
+
+
+def is_time(text: str) -> bool:
+    """Return whether a cell is a date in either order of day and month."""
+    return read_time(text) is not None or read_time(text, month_first=True) is not None
+
+
+def is_clock(text: str) -> bool:
+    """Return whether a cell is a time of day alone. Without a colon, it could be a price."""
+    if len(text) > _CELL_CHARS_MAX or ":" not in text:
+        return False
+    found = _CLOCK.match(text)
+    return found is not None and _clock_of(found) is not None
+
+
+def _clock_of(found: re.Match[str]) -> Clock | None:
+    """Convert a match of `_CLOCK`. Return None if its numbers are out of range."""
+    hour = int(found["hour"])
+    if found["half"]:
+        hour %= 12
+        if found["half"] in "pP":
+            hour += 12
+    zone_name = (found["zone"] or "").upper()
+    offset = found["offset"] or _OFFSETS.get(zone_name, "")
+    if offset:
+        zone_name = ""
+    second = found["second"]
+    try:
+        clock = time.fromisoformat(f"{hour:02}:{found['minute']}:{second or '00'}{offset}")
+    except ValueError:
+        return None
+    return Clock(clock, SECOND if second else 60 * SECOND, zone_name)
+
+
+@lru_cache(maxsize=4096)
+def _read_day(text: str, month_first: bool) -> date | None:
+    """Read a date without a time. The lines of a file share few days, so this is cached."""
+    for pattern in _DAYS:
+        found = pattern.fullmatch(text.strip(" ,-"))
+        if found is None:
+            continue
+        day = int(found["day"])
+        month = _month_of(found["month"])
+        if month_first and "either_order" in pattern.groupindex:
+            day, month = month, day
+        year = int(found["year"])
+        if len(found["year"]) == 2:
+            year += 2000
+        try:
+            return date(year, month, day) if year in _YEARS else None
+        except ValueError:
+            return None
+    return None
+
+
+def _month_of(text: str) -> int:
+    """Return the number of a month that is given by number or name, or 0 for another word."""
+    if text.isdecimal():
+        return int(text)
+    for number, prefixes in enumerate(_MONTH_PREFIXES, 1):
+        if text.lower().startswith(prefixes):
+            return number
+    return 0

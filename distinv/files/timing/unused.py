@@ -1,0 +1,215 @@
+"""Ask or warn about a file's unused times, if using them would change the stock.
+
+No heading proves what a date means, so the import never uses one on its own. It asks only if the
+inventory's figures suggest that booking the lines as of now is wrong. In doubt it warns, because a
+question would stop a nightly job that is right.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from datetime import UTC, datetime
+from functools import partial
+from typing import NamedTuple
+
+from attrs import evolve
+
+from distinv._util.messages import Message
+from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.errors import VersionMismatch
+from distinv.files.questions import asking
+from distinv.files.reading.columns import positions_of
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.table import Table
+from distinv.files.timing.choices import answers_for
+from distinv.files.timing.columns import TimeColumn, time_columns
+from distinv.files.timing.dating import choices_for, chosen_column
+from distinv.files.timing.lines import DAY_US, RECENT_US, Doubt, LineTimes
+from distinv.files.timing.movements import MovementCheck
+from distinv.files.timing.sheets import SheetCheck
+from distinv.layout import IGNORE
+from distinv.model import Question, datetime_of
+
+LOGGER = logging.getLogger("distinv.files.times")
+
+_UNTIMED_ROLES = (IGNORE, "date", "occurred_at")
+"""A `date` only tells receipts apart, and a `set` row drops its `occurred_at` unless it counts."""
+
+
+class _Finding(NamedTuple):
+    column: TimeColumn
+    doubt: Doubt | None
+    orders: list[str]
+    """The possible orders of day and month, with the likelier one first."""
+
+
+async def check_unused_times(
+    backend: Backend, table: Table, pending_rows: Callable[[], Iterable[ImportRow]]
+) -> None:
+    """Raise AnswerNeeded, or add a note. `pending_rows` yields the rows that are to be booked."""
+    columns = await backend.run_blocking(partial(_unanswered_columns, table))
+    if not columns:
+        return
+
+    def undated_rows() -> Iterable[ImportRow]:
+        return (row for row in pending_rows() if row.about.occurred is None)
+
+    if table.wanted.subject == "stock":
+        await _check_sheet(backend, table, columns, SheetCheck(backend, undated_rows))
+    else:
+        await _check_movements(backend, table, columns, MovementCheck(backend, undated_rows))
+
+
+def _unanswered_columns(table: Table) -> list[TimeColumn]:
+    """Return the unused columns of times, unless a person has said when the lines happened."""
+    if table.kind == "items" or table.options.occurred_at is not None:
+        return []
+    if chosen_column(table) is not None:
+        return []
+    if table.kind != "set" and table.heading_for("occurred_at"):
+        return []
+    columns = time_columns(table)
+    choices = choices_for(table, columns)
+    if any(choice.use == IGNORE for choice in choices.values()):
+        return []  # "As of now" is an answer about the lines, whichever column prompted it.
+    used = [label for label, role in table.layout.columns.items() if role not in _UNTIMED_ROLES]
+    taken = positions_of(used, [column.label for column in columns]).values()
+    return [column for position, column in enumerate(columns) if position not in taken]
+
+
+async def _check_sheet(
+    backend: Backend, table: Table, columns: list[TimeColumn], check: SheetCheck
+) -> None:
+    findings = await _findings(backend, columns, check)
+    _ask_or_warn(table, findings, may_ask=True)
+    if check.is_incomplete and not any(finding.doubt for finding in findings):
+        _warn(table, _unchecked(columns[0]))
+
+
+async def _check_movements(
+    backend: Backend, table: Table, columns: list[TimeColumn], check: MovementCheck
+) -> None:
+    try:
+        has_counts = await check.prepare()
+    except VersionMismatch:  # Servers before release 0.5 do not tell when a level was counted.
+        _warn(table, _unchecked(columns[0]))
+        return
+    if has_counts:
+        findings = await _findings(backend, columns, check)
+        # If another column dates all lines after the count, the goods may have moved only then.
+        _ask_or_warn(table, findings, may_ask=all(finding.doubt for finding in findings))
+
+
+async def _findings(
+    backend: Backend, columns: list[TimeColumn], check: SheetCheck | MovementCheck
+) -> list[_Finding]:
+    """Check each column that can hold the times of past events."""
+    now_us = await _ledger_end_us(backend)
+    future_us = max(now_us, time_us_of(datetime.now(UTC))) + DAY_US
+    findings = []
+    for column in columns:
+        readings = await backend.run_blocking(partial(_readings, column, now_us))
+        likeliest = readings[0]
+        if likeliest.latest_us > future_us and likeliest.are_mostly_after(future_us):
+            continue  # These are expiry dates or due dates.
+        doubt = await check.doubt(likeliest, now_us)
+        is_order_open = len(readings) > 1 and abs(likeliest.latest_us - now_us) > RECENT_US
+        if doubt is None and is_order_open and (other := await check.doubt(readings[1], now_us)):
+            doubt = Doubt(other.row, is_serious=False)
+        findings.append(_Finding(column, doubt, [reading.order for reading in readings]))
+    return findings
+
+
+async def _ledger_end_us(backend: Backend) -> int:
+    """Return the time of the last movement, or the present if the ledger shows none."""
+    page = await backend.query_page(
+        lambda after: query_builders.ledger(after=after, newest_first=True, limit=1), None
+    )
+    return time_us_of(max([entry.at for entry in page], default=datetime.now(UTC)))
+
+
+def _readings(column: TimeColumn, now_us: int) -> list[LineTimes]:
+    """Read a column in each possible order of day and month. The one nearest to now comes first."""
+    if column.day_place is None:  # A time of day alone most likely means the latest day.
+        day = datetime_of(now_us).astimezone().date()
+        texts = ((line, f"{day} {text}" if text else "") for line, text in column.texts())
+        return [LineTimes(texts, "")]
+    readings = [LineTimes(column.texts(), order) for order in column.spelling().orders]
+    return sorted(readings, key=lambda times: abs(times.latest_us - now_us))
+
+
+def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> None:
+    """Ask about the columns with serious doubts. If there are none, warn of the other doubts."""
+    questions = []
+    causes = []
+    for column, doubt, orders in findings:
+        if doubt is None:
+            continue
+        cause = _cause(column, doubt.row)
+        causes.append(cause)
+        if may_ask and doubt.is_serious and _is_worth_asking(column):
+            answers = answers_for(column.label, orders, has_clock=column.spelling().has_clock)
+            questions.append(Question("time", column.label, cause, answers))
+    if questions:
+        raise asking(_as_one(questions))
+    for cause in causes:
+        _warn(table, Message("{cause}. The column is not used, so check that stock", cause=cause))
+
+
+def _as_one(questions: list[Question]) -> Question:
+    """Merge the questions about several columns, because only one column can date the lines."""
+    first = questions[0]
+    if len(questions) == 1:
+        return first
+    answers = []
+    for question in questions:
+        for way in question.answers[:-1]:  # The last answer, "as of now", is needed only once.
+            label = Message(
+                "{effect} (column {label!r:.60})", effect=way.label, label=question.subject
+            )
+            answers.append(evolve(way, label=label))
+    return evolve(first, answers=(*answers, first.answers[-1]))
+
+
+def _is_worth_asking(column: TimeColumn) -> bool:
+    """Return whether the column could be used, and no person has said to ignore it."""
+    if column.day_place is None:
+        return False
+    layout = column.table.used_layout(None)
+    is_ignored = layout.columns.get(column.label) == IGNORE
+    return not (is_ignored and layout.is_decision(f"columns.{column.label}"))
+
+
+def _cause(column: TimeColumn, row: ImportRow) -> Message:
+    if column.table.wanted.subject == "stock":
+        return Message(
+            "the stock of {sku!r} has changed since the time in column {label!r:.60} (line "
+            "{line}); if it was counted then, booking the line as of now undoes that change",
+            sku=row.sku,
+            label=column.label,
+            line=row.line,
+        )
+    return Message(
+        "{sku!r} has been counted since the time in column {label!r:.60} (line {line}); if the "
+        "goods moved before that count, booking the line as of now moves them twice",
+        sku=row.sku,
+        label=column.label,
+        line=row.line,
+    )
+
+
+def _unchecked(column: TimeColumn) -> Message:
+    return Message(
+        "the times in column {label!r:.60} are not used, and it could not be checked whether they "
+        "would change the stock",
+        label=column.label,
+    )
+
+
+def _warn(table: Table, note: Message) -> None:
+    """Put a note in the report, and in the log for jobs whose reports nobody reads."""
+    table.notes.append(note)
+    LOGGER.warning("%s. Use or ignore the column with `times`, or --when on the command line", note)
