@@ -260,6 +260,18 @@ def test_store_with_a_relative_path_follows_its_renamed_directory(
         assert store.backup(tmp_path / "backup.db").seq == 2
 
 
+def test_store_behind_a_relative_link_follows_its_renamed_directory(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(path.parent)
+    Path("link").symlink_to(path.name)
+    with InventoryStore("link") as store:
+        store.put_item("A")
+        renamed = path.parent.rename(tmp_path / "renamed")
+        store.receive({"A": 1})
+        assert units_after_a_crash(renamed / path.name) == 1
+
+
 def test_renamed_store_removes_its_own_foreign_log_and_not_its_successors(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -124,7 +124,7 @@ class StoreFile:
             self._lock = locks.enter_context(closing(FileLock(path)))
             if os.path.islink(path):
                 # Release 0.4 locks only the link, but other links can lead to the same file.
-                self._lock = locks.enter_context(closing(FileLock(os.path.realpath(path))))
+                self._lock = locks.enter_context(closing(FileLock(_link_target(path))))
             try:
                 finish_install(path)
                 verify_checksum(Path(path))
@@ -175,9 +175,10 @@ class StoreFile:
             return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
         self._shared_memory = os.open(shared_memory, os.O_RDONLY | os.O_CLOEXEC)
         self._guard = WalGuard(store, self._shared_memory)
+        given_path = _link_target(self._given_path)
         self._wal_files = (
-            _OpenFile(wal, f"{self._given_path}-wal", os.stat(wal)),
-            _OpenFile(shared_memory, f"{self._given_path}-shm", os.fstat(self._shared_memory)),
+            _OpenFile(wal, f"{given_path}-wal", os.stat(wal)),
+            _OpenFile(shared_memory, f"{given_path}-shm", os.fstat(self._shared_memory)),
         )
 
     def release_guard(self) -> None:
@@ -309,6 +310,14 @@ class StoreFile:
         for suffix, file in zip(("-wal", "-shm"), self._wal_files):
             if not file.is_in_place():
                 Path(f"{real_path}{suffix}").unlink(missing_ok=True)
+
+
+def _link_target(path: str) -> str:
+    """Follow a symbolic link. A relative path stays relative, as `_OpenFile.given_path` must."""
+    if not os.path.islink(path):
+        return path
+    target = os.path.realpath(path)
+    return target if os.path.isabs(path) else os.path.relpath(target)
 
 
 def _copy_log(path: str) -> bool:
