@@ -6,15 +6,20 @@ are deleted when their space is needed, because nothing readable in them contrad
 `contradicted-<n>/` holds a store with commands that the cluster's history lacks. It may be their
 only copy, so the server never deletes it.
 
-`uncompared-<n>/` holds a store that could not be read when it was replaced. It is kept until
+`uncompared-<id>/` holds a store that could not be read when it was replaced. It is kept until
 `uncompared_stores.py` has decided which of the two it becomes.
 
 The archive of a lost journal (`archive.py`) awaits the same decision. If it is released, it gets a
 file `released`, and is deleted when its space is needed or the next such archive is released.
+
+While either cannot be read, its file `failed-reads` counts the attempts across restarts. After
+`READS_MAX`, the damage counts as lasting. Such a folder is deleted only as the last way to make
+room, or if two newer ones have lasting damage too.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 from contextlib import suppress
 from itertools import count
@@ -27,6 +32,11 @@ from distinv.storage.failures import disk_failure
 _FIRST_DAMAGED = "damaged-1"
 _LATEST_DAMAGED = "damaged-2"
 _RELEASED = "released"
+_FAILED_READS = "failed-reads"
+"""A file with one byte for each failed read."""
+READS_MAX = 7
+"""Failed reads after which damage counts as lasting. By default, they span one minute."""
+_UNREADABLE_KEPT = 2
 
 
 def keep_damaged(store: Path) -> None:
@@ -36,12 +46,13 @@ def keep_damaged(store: Path) -> None:
 
 def keep_contradicted(store: Path) -> None:
     """Move a closed store to a new folder that is never deleted. Raises StorageError."""
-    _move(store, _unused_name(store.parent, CONTRADICTED))
+    _move(store, _next_contradicted(store.parent))
 
 
 def keep_uncompared(store: Path) -> None:
     """Move a closed store to a new folder that awaits its comparison. Raises StorageError."""
-    _move(store, _unused_name(store.parent, UNCOMPARED))
+    # A name is never used twice, because the comparison remembers its progress by name.
+    _move(store, store.with_name(f"{UNCOMPARED}{os.urandom(4).hex()}"))
 
 
 def _vacate_damaged(data_dir: Path) -> Path:
@@ -53,8 +64,8 @@ def _vacate_damaged(data_dir: Path) -> Path:
     return folder
 
 
-def _unused_name(data_dir: Path, prefix: str) -> Path:
-    folders = (data_dir / f"{prefix}{number}" for number in count(1))
+def _next_contradicted(data_dir: Path) -> Path:
+    folders = (data_dir / f"{CONTRADICTED}{number}" for number in count(1))
     return next(folder for folder in folders if not folder.exists())
 
 
@@ -70,25 +81,55 @@ def uncompared_stores(data_dir: Path) -> list[Path]:
     return folders
 
 
+def note_failed_read(folder: Path) -> bool:
+    """Count a failed read, and return whether the damage counts as lasting. Raises OSError."""
+    if not _is_unreadable(folder):
+        with (folder / _FAILED_READS).open("ab") as file:
+            file.write(b"x")
+    return _is_unreadable(folder)
+
+
+def note_successful_read(folder: Path) -> None:
+    """Protect a folder from deletion again, until it has been compared. Raises OSError."""
+    (folder / _FAILED_READS).unlink(missing_ok=True)
+
+
+def delete_surplus_unreadable(data_dir: Path) -> None:
+    """Delete all but the latest stores with lasting damage. Raises OSError."""
+    for folder in _unreadable_stores(data_dir)[:-_UNREADABLE_KEPT]:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _unreadable_stores(data_dir: Path) -> list[Path]:
+    """Return the folders with lasting damage, oldest first."""
+    folders = filter(_is_unreadable, uncompared_stores(data_dir))
+    return sorted(folders, key=lambda folder: (folder / _FAILED_READS).stat().st_mtime_ns)
+
+
+def _is_unreadable(folder: Path) -> bool:
+    counter = folder / _FAILED_READS
+    return counter.exists() and counter.stat().st_size >= READS_MAX
+
+
 def _released_archives(data_dir: Path) -> list[Path]:
     archives = archives_of_lost_journals(data_dir)
     return [archive for archive in archives if (archive / _RELEASED).exists()]
 
 
-def release(folder: Path) -> Path:
-    """Allow one of the `uncompared_stores` to be deleted, and return its path. Raises OSError."""
+def release(folder: Path) -> None:
+    """Allow one of the `uncompared_stores` to be deleted. Raises OSError."""
     data_dir = folder.parent
     if folder.name.startswith(UNCOMPARED):
-        return folder.rename(_vacate_damaged(data_dir))
+        folder.rename(_vacate_damaged(data_dir))
+        return
     for earlier in _released_archives(data_dir):
         shutil.rmtree(earlier, ignore_errors=True)
     (folder / _RELEASED).touch()
-    return folder
 
 
 def mark_contradicted(folder: Path) -> None:
     """Turn one of the `uncompared_stores` into a folder that is never deleted. Raises OSError."""
-    folder.rename(_unused_name(folder.parent, CONTRADICTED))
+    folder.rename(_next_contradicted(folder.parent))
     sync_directory(folder.parent)
 
 
@@ -123,6 +164,7 @@ def make_room(data_dir: Path, needed_bytes: int) -> str:
             return ""
         folders = [data_dir / _LATEST_DAMAGED, data_dir / _FIRST_DAMAGED]
         folders += _released_archives(data_dir)
+        folders += _unreadable_stores(data_dir)
         if free_bytes + sum(map(_size_of, folders)) >= needed_bytes:
             for folder in folders:
                 shutil.rmtree(folder, ignore_errors=True)

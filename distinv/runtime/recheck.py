@@ -148,44 +148,52 @@ class Rechecks:
 
     async def compare_kept_stores(self) -> None:
         """Check that the cluster has the commands of the stores that were set aside uncompared."""
-        list_folders = partial(kept_stores.uncompared_stores, self._plan.data_dir)
+        data_dir = self._plan.data_dir
+        list_folders = partial(kept_stores.uncompared_stores, data_dir)
+        delete_surplus = partial(kept_stores.delete_surplus_unreadable, data_dir)
         stores: dict[Path, UncomparedStore] = {}
         while True:
             folders = await self._workers.run(list_folders, abandon=True)
             stores = {folder: stores.get(folder, UncomparedStore(folder)) for folder in folders}
-            for folder in folders:
-                with suppress(OSError):  # The folder then stays, and the next round tries again.
-                    if await self._settle(stores[folder]):
-                        del stores[folder]  # Another store may get this name.
+            # After an OSError, the folders stay as they are, and the next round tries again.
+            for store in stores.values():
+                with suppress(OSError):
+                    await self._read(store)
+                    await self._settle(store)
+            if stores:
+                with suppress(OSError):
+                    await self._workers.run(delete_surplus, abandon=True)
             await self._host.sleep(self._timing.snapshot_rest_us)
 
-    async def _settle(self, store: UncomparedStore) -> bool:
-        """Release a store or keep it for the operator. Return False if it is too early to tell."""
-        host = self._host
-        if not store.is_read:
-            await self._workers.run(store.read, abandon=True)
-        if host.renewing or host.stopping:
-            return False
-        log = self._plan.observer_group.log
-        release = partial(kept_stores.release, store.folder)
-        if store.is_unreadable:
-            folder = await self._workers.run_as_job(release)
-            log(
-                f"cannot compare an earlier store with the cluster's history: {store.read_error}. "
-                f"It is in {folder}, and may be deleted to make room. If another server's disk "
-                "was rolled back, copy that folder and run `distinv salvage` on its store",
+    async def _read(self, store: UncomparedStore) -> None:
+        """Try to read a kept store, and warn once if its damage lasts."""
+        if store.is_read:
+            return
+        has_warned = bool(store.lasting_damage)
+        await self._workers.run(store.read, abandon=True)
+        if store.lasting_damage and not has_warned:
+            self._plan.observer_group.log(
+                f"cannot compare an earlier store with the cluster's history: "
+                f"{store.lasting_damage}. The server may delete {store.folder} to make room. If "
+                "another server's disk was rolled back, copy that folder and run `distinv salvage` "
+                "on its store; otherwise you can delete it",
                 "warning",
             )
-            return True
+
+    async def _settle(self, store: UncomparedStore) -> None:
+        """Release a store or keep it for the operator, unless it is too early to tell."""
+        host = self._host
+        if host.renewing or host.stopping:
+            return
         is_contained = store.is_contained_in(host.engine)
         if is_contained is None:
-            return False
+            return
         if is_contained:
-            await self._workers.run_as_job(release)
+            await self._workers.run_as_job(partial(kept_stores.release, store.folder))
         else:
             await self._workers.run_as_job(partial(kept_stores.mark_contradicted, store.folder))
-            log(f"this server {host.engine.maintenance.contradiction()}", "error")
-        return True
+            alarm = f"this server {host.engine.maintenance.contradiction()}"
+            self._plan.observer_group.log(alarm, "error")
 
 
 def _is_intact(snapshots: FileSnapshots) -> bool:

@@ -5,7 +5,8 @@ normally compared when a snapshot replaces it. That is impossible if it was arch
 journal, or could not be read at that moment.
 
 Invariant: such a store is not deleted until the cluster is known to have its last command, or it
-has failed `READS_MAX` reads. Without that bound, damaged stores would leave no room for a snapshot.
+has lasting damage (`kept_stores.py`). Without that exception, damaged stores would leave no room
+for a snapshot. As long as a store exists, the server keeps trying to read it.
 """
 
 from __future__ import annotations
@@ -17,11 +18,12 @@ from attrs import define
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Record
+from distinv.runtime import kept_stores
 from distinv.runtime.snapshots import HistoryAt, last_trusted_record
 from distinv.server.engine import Engine
 
-READS_MAX = 7
-"""Failed reads after which damage counts as lasting. By default, they span one minute."""
+_SKIPPED_ROUNDS_MAX = 360
+"""Longest pause between two reads of a store. By default, this is one hour."""
 
 
 @define
@@ -30,21 +32,26 @@ class UncomparedStore:
     is_read: bool = False
     last: Record | None = None
     """The store's last accepted command, unless it has none that can be trusted."""
-    failed_reads: int = 0
-    read_error: str = ""
-
-    @property
-    def is_unreadable(self) -> bool:
-        return not self.is_read and self.failed_reads >= READS_MAX
+    lasting_damage: str = ""
+    """The read error, once it has occurred too often to be a passing one."""
+    _pause_rounds: int = 1
+    _rounds_to_skip: int = 0
 
     def read(self) -> None:
-        """Try to read the store's last command. Call this in a thread."""
+        """Try to read the last command. Call this once per round, in a thread. Raises OSError."""
+        if self._rounds_to_skip:
+            self._rounds_to_skip -= 1
+            return
         try:
             self.last = last_trusted_record(self.folder)
         except StorageError as error:
-            self.failed_reads += 1
-            self.read_error = str(error)
+            if kept_stores.note_failed_read(self.folder):
+                self.lasting_damage = str(error)
+                # The pauses grow, because reading a bad sector can stall the whole disk.
+                self._rounds_to_skip = self._pause_rounds
+                self._pause_rounds = min(2 * self._pause_rounds, _SKIPPED_ROUNDS_MAX)
         else:
+            kept_stores.note_successful_read(self.folder)
             self.is_read = True
 
     def is_contained_in(self, engine: Engine) -> bool | None:

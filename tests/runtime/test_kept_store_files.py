@@ -94,8 +94,29 @@ def test_contradicted_archive_is_kept_for_the_operator(tmp_path, monkeypatch):
 
 def test_uncompared_store_does_not_move_into_an_archive(tmp_path):
     kept_stores.keep_uncompared(tmp_path / STORE_FILE)
+    (folder,) = kept_stores.uncompared_stores(tmp_path)
     set_aside(tmp_path, Dissolved(1, 2))
-    assert kept_stores.uncompared_stores(tmp_path) == [tmp_path / "uncompared-1"]
+    assert kept_stores.uncompared_stores(tmp_path) == [folder]
+
+
+@pytest.mark.parametrize(
+    ("failures", "is_read_later", "is_deleted"),
+    [(6, False, False), (7, False, True), (7, True, False)],
+)
+def test_uncompared_store_makes_room_only_with_lasting_damage(
+    tmp_path, monkeypatch, failures, is_read_later, is_deleted
+):
+    store = archive(tmp_path, "a") / STORE_FILE
+    store.write_bytes(b"unreadable" * 100)
+    for _ in range(failures):
+        UncomparedStore(store.parent).read()  # The server restarts between the reads.
+    if is_read_later:
+        store.unlink()
+        Log(calls.put_item("MUG")).store(store)
+        UncomparedStore(store.parent).read()
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=0))
+    kept_stores.make_room(tmp_path, 10)
+    assert store.exists() != is_deleted
 
 
 def engine_with(*skus):

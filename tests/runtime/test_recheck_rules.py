@@ -14,9 +14,9 @@ from distinv.api.blocking import run_now
 from distinv.config import SECOND, Config, Timing
 from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime import kept_stores
+from distinv.runtime.kept_stores import READS_MAX
 from distinv.runtime.recheck import Rechecks
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
-from distinv.runtime.uncompared_stores import READS_MAX
 
 TIMING = Timing()
 REST, IDLE = TIMING.snapshot_rest_us, TIMING.compare_us
@@ -251,25 +251,26 @@ def test_kept_store_is_not_settled_while_the_engine_is_replaced(log, host, keep)
     assert compare(host, nothing) == [store.parent]
 
 
-def test_kept_store_is_compared_when_a_read_error_has_passed(host, keep):
+@pytest.mark.parametrize("rounds", [1, 2 * READS_MAX])
+def test_kept_store_is_compared_when_a_read_error_has_passed(host, keep, rounds):
     store = keep()
     intact = store.read_bytes()
     store.write_bytes(b"x" * len(intact))
     host.engine.machine = history_without_the_delivery()
-    compare(host, *[nothing] * (READS_MAX - 2), lambda: store.write_bytes(intact))
+    compare(host, *[nothing] * rounds, lambda: store.write_bytes(intact), *[nothing] * rounds)
     assert names_in(host.data_dir) == ["contradicted-1"]
 
 
 def test_kept_stores_with_lasting_damage_are_logged_and_bounded(host, keep):
     for number in range(5):
         keep(number).write_bytes(b"unreadable" * 100)
-    assert compare(host, *[nothing] * (READS_MAX - 1)) == []
-    assert names_in(host.data_dir) in (["outdated-4"], ["damaged-1", "damaged-2"])
+    compare(host, *[nothing] * (2 * READS_MAX))
+    assert len(names_in(host.data_dir)) == 2
     assert host.log.call_count == 5
     assert "cannot compare an earlier store" in host.log.call_args.args[0]
 
 
-def test_kept_store_does_not_inherit_the_verdict_on_an_earlier_one_of_its_name(log, host):
+def test_kept_store_does_not_inherit_the_verdict_on_an_earlier_one(log, host):
     def keep_store_of(history):
         history.store(host.data_dir / STORE_FILE)
         kept_stores.keep_uncompared(host.data_dir / STORE_FILE)
