@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar
 
+from distinv._util import messages as _messages
+
 if TYPE_CHECKING:  # Only for annotations, because `model` imports this module.
     from distinv.model import Level, Question, Shortage
 
@@ -35,7 +37,9 @@ class DistinvError(Exception):
     reason: str | None = None
 
     def __init__(self, message: str = "", *, seq: int | None = None) -> None:
-        super().__init__(message or (type(self).__doc__ or "").partition("\n")[0])
+        super().__init__(message or _messages.default_text(type(self)))
+        if isinstance(message, _messages.Message):
+            _messages.set_text(self, message)
         self.seq = seq
 
 

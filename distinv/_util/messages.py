@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Self
 
 
@@ -15,16 +16,32 @@ class Message(str):
     """
 
     template: str
+    arguments: tuple[object, ...]
+    """The values of unnamed fields, which only the templates of rejections have."""
     values: Mapping[str, object]
 
-    def __new__(cls, template: str, /, **values: object) -> Self:
-        message = super().__new__(cls, template.format_map(values))
+    __slots__ = ("arguments", "template", "values")  # An import may keep one for every line.
+
+    def __new__(cls, template: str, /, *arguments: object, **values: object) -> Self:
+        message = super().__new__(cls, template.format(*arguments, **values))
         message.template = template
+        message.arguments = arguments
         message.values = values
         return message
 
-    def __getnewargs_ex__(self) -> tuple[tuple[str], dict[str, Any]]:
-        return (self.template,), dict(self.values)
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial(Message, **self.values), (self.template, *self.arguments)
+
+
+RESOLVE_ADVICE = Message(
+    "Send it again with the same key, or use `resolve(error.idempotency_key)`."
+)
+"""A part of `OutcomeUnknown` that the command line and HTTP put in their own terms."""
+
+
+def escaped(text: str) -> str:
+    """Return a template that is formatted to exactly this text."""
+    return text.replace("{", "{{").replace("}", "}}")
 
 
 def term(word: str) -> Message:
@@ -32,7 +49,7 @@ def term(word: str) -> Message:
 
     This is for texts that are not literals in the code. Never pass a user's data.
     """
-    return Message(word.replace("{", "{{").replace("}", "}}"))
+    return Message(escaped(word))
 
 
 def join_messages(separator: str, parts: Iterable[str]) -> Message:
@@ -43,10 +60,38 @@ def join_messages(separator: str, parts: Iterable[str]) -> Message:
 
 
 def text_of(error: BaseException) -> str:
-    """Return an exception's text. Unlike `str(error)`, this keeps a message's values."""
-    if error.args and isinstance(error.args[0], Message):
-        return error.args[0]
-    return str(error)
+    """Return an exception's text. Unlike `str(error)`, this keeps the values, if known."""
+    text = str(error)
+    for message in _messages_of(error):
+        # An error may say more than its reason does, and nothing must be lost.
+        if isinstance(message, Message) and message == text:
+            return message
+    return text
+
+
+def _messages_of(error: BaseException) -> Iterator[object]:
+    """Yield the objects from which an exception's text may have been made."""
+    yield from error.args[:1]
+    yield vars(error).get("_message")  # See `set_text`.
+    if rejection := vars(error).get("_reason"):  # See `rejections.with_reason`.
+        reason, values = rejection
+        yield Message(reason.template, *values)
+    yield term(default_text(type(error)))
+
+
+def set_text(error: BaseException, text: str) -> None:
+    """Give an exception a text that programs see as a plain `str`, and `text_of` as it is."""
+    if isinstance(text, Message):
+        vars(error)["_message"] = text
+        error.args = (str(text),)
+    else:
+        vars(error).pop("_message", None)
+        error.args = (text,)
+
+
+def default_text(kind: type[BaseException]) -> str:
+    """Return the text of a `DistinvError` that is raised without one."""
+    return (kind.__doc__ or "").partition("\n")[0]
 
 
 def translate(text: str, catalog: Mapping[str, str]) -> str:
@@ -57,4 +102,17 @@ def translate(text: str, catalog: Mapping[str, str]) -> str:
     for name, value in text.values.items():
         if isinstance(value, Message):
             values[name] = translate(value, catalog)
-    return catalog.get(text.template, text.template).format_map(values)
+    return catalog.get(text.template, text.template).format(*text.arguments, **values)
+
+
+def with_paths(text: str, shown_as: Callable[[str], str]) -> str:
+    """Return a message in which each value named `path` is replaced by `shown_as(path)`."""
+    if not isinstance(text, Message):
+        return text
+    values = dict(text.values)
+    for name, value in text.values.items():
+        if isinstance(value, Message):
+            values[name] = with_paths(value, shown_as)
+        elif name == "path":
+            values[name] = shown_as(str(value))
+    return Message(text.template, *text.arguments, **values)

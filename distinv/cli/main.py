@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from io import TextIOWrapper
 from typing import Any, NoReturn
 
+from distinv._util.messages import Message, text_of
 from distinv.cli import completion
 from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, top
 from distinv.cli.doctor import command as doctor
@@ -210,7 +211,8 @@ def _report_interrupted(options: argparse.Namespace) -> None:
     if hasattr(options, "cut_short"):
         error = OutcomeUnknown(f"Interrupted. {options.cut_short}")
     elif isinstance(error, OutcomeUnknown):
-        error = OutcomeUnknown(f"Interrupted. {error}", idempotency_key=error.idempotency_key)
+        text = Message("Interrupted. {cause}", cause=text_of(error))
+        error = OutcomeUnknown(text, idempotency_key=error.idempotency_key)
     elif error is not None:
         error = Unavailable("Interrupted. The command was not applied.")
         _warn_of_earlier_runs(error, options)

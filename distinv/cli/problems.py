@@ -5,6 +5,7 @@ from __future__ import annotations
 from shlex import quote
 from typing import Any
 
+from distinv._util.messages import RESOLVE_ADVICE, default_text, escaped, text_of, translate
 from distinv.api.json_values import plain_error
 from distinv.errors import (
     CountBelowCommitted,
@@ -18,6 +19,8 @@ from distinv.errors import (
     ReservationExpired,
     Unavailable,
     UnknownCount,
+    UnknownItem,
+    UnknownLocation,
     UnknownReservation,
     WatchCompacted,
 )
@@ -35,14 +38,6 @@ _ADVICE: dict[type[DistinvError], str] = {
     CountBelowCommitted: "recount the items, or release their committed reservations",
 }
 """Advice for command-line users, by error type."""
-_TYPED = {
-    "with put_item": "with `distinv items put`",
-    "with put_location": "with `distinv locations put`",
-    "Use release to cancel": "Use `distinv release` to cancel",
-    "with location or restock=False": "with --location or --no-restock",
-    "or remove its line.": "or remove its line with `distinv count remove`.",
-}
-"""Maps Python method names in error messages to the equivalent CLI commands."""
 
 
 class ServerStopped(DistinvError):
@@ -69,20 +64,57 @@ def describe(error: DistinvError) -> dict[str, Any]:
 
 
 def _message(error: DistinvError) -> str:
-    text = _with_every_line(error) if isinstance(error, QuantityExceeded) else str(error)
+    """Return an error's text, notes and advice as one line, in the terms of the command line."""
+    if isinstance(error, QuantityExceeded):
+        text = _with_every_line(error)
+    else:
+        text = translate(text_of(error), _own_templates(error))
     for note in getattr(error, "__notes__", ()):
         text += f". {note}" if text[-1:].isalnum() else f" {note}"
-    text = " ".join(text.split())
-    for method, command in _TYPED.items():
-        text = text.replace(method, command)
+    # Spaces within a line stay, since they may be part of a SKU or of a key to be typed.
+    text = " ".join([line.strip() for line in text.splitlines() if line.strip()])
     if type(error) in _ADVICE:
         text = f"{text.removesuffix('.')}: {_ADVICE[type(error)]}."
-    if isinstance(error, OutcomeUnknown) and error.idempotency_key:
-        command = f"distinv resolve {quote(error.idempotency_key)}"
-        text = text.replace("resolve(error.idempotency_key)", command)
     if isinstance(error, WatchCompacted) and error.oldest_token:
         text += f" The oldest token is {error.oldest_token}."
     return text
+
+
+def _own_templates(error: DistinvError) -> dict[str, str]:
+    """Return replacements for the library's templates that name Python methods or arguments."""
+    from distinv.inventory.protocol.rejections import Reason  # The command line starts without it.
+
+    templates = {
+        default_text(UnknownItem): (
+            "The item does not exist. Create it with `distinv items put` first."
+        ),
+        default_text(UnknownLocation): (
+            "The location does not exist. Create it with `distinv locations put` first."
+        ),
+        Reason.NO_ITEM_YET.template: (
+            "There is no item {!r}: create it with `distinv items put` first."
+        ),
+        Reason.NO_LOCATION_YET.template: (
+            "There is no location {!r}: create it with `distinv locations put` first."
+        ),
+        Reason.NOTHING_STAYS_OPEN.template: (
+            "At least one unit must stay open. Use `distinv release` to cancel the whole "
+            "reservation."
+        ),
+        Reason.NOT_A_SALE.template: (
+            "Seq {} is not a sale, so it cannot be reversed with --location or --no-restock."
+        ),
+        Reason.COUNT_OUTDATED.template: (
+            "The stocktake would remove {} of {!r} at {!r}, but only {} are on hand, because more "
+            "has left since the count than was counted. Count it again, or remove its line with "
+            "`distinv count remove`."
+        ),
+    }
+    if isinstance(error, OutcomeUnknown) and error.idempotency_key:
+        command = f"distinv resolve {quote(error.idempotency_key)}"
+        advice = f"Send it again with the same key, or use `{command}`."
+        templates[RESOLVE_ADVICE.template] = escaped(advice)
+    return templates
 
 
 def _with_every_line(error: QuantityExceeded) -> str:

@@ -29,6 +29,7 @@ from typing import TypeAlias, TypeVar
 
 import msgspec
 
+from distinv._util.messages import RESOLVE_ADVICE, Message
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -53,8 +54,6 @@ Calls in flight do not count toward this limit. Older keys move to a Bloom filte
 """
 _FILTER_BYTES = 1 << 21
 """Size of the Bloom filter. With a million keys, its false positive rate is 1 in 200."""
-
-_ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_key)`."
 
 
 class _Key(msgspec.Struct, eq=False):
@@ -379,15 +378,18 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
 
     This is used if an earlier attempt with the same key may have been applied.
     """
-    advice = _ADVICE if parse_session_key(key) is None else "Try to resolve it again."
+    advice = RESOLVE_ADVICE if parse_session_key(key) is None else "Try to resolve it again."
     # "Not applied" holds only for this call, and would contradict the message's first sentence.
     sentences = re.split(r"(?<=\.) ", str(cause))
     why = "".join(f" {sentence}" for sentence in sentences if "not applied" not in sentence)
-    error = OutcomeUnknown(
+    text = Message(
         "Another attempt with this idempotency key may have been applied. Its outcome could not "
-        f"be determined ({cause.code}).{why} {advice}",
-        idempotency_key=key,
+        "be determined ({code}).{why} {advice}",
+        code=cause.code,
+        why=why,
+        advice=advice,
     )
+    error = OutcomeUnknown(text, idempotency_key=key)
     error.__cause__ = cause
     return error
 

@@ -3,21 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import copy
 from typing import Any, Literal, TypeAlias
 from urllib.parse import quote
 
 from starlette.responses import JSONResponse
 
-from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion
+from distinv._util.messages import RESOLVE_ADVICE, default_text, set_text, text_of, translate
+from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion, UnknownItem, UnknownLocation
 from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
+from distinv.inventory.protocol.rejections import Reason
 
-_WORDS = {
-    "with put_item": "with PUT /items/SKU",
-    "with put_location": "with PUT /locations/NAME",
-    "counts requires a stocktake": "counts requires a stocktake, as `count=ID`",
-    "`resolve(error.idempotency_key)`": "the `outcome` link",
+_OWN_TEMPLATES = {
+    default_text(UnknownItem): "The item does not exist. Create it with PUT /items/SKU first.",
+    default_text(UnknownLocation): (
+        "The location does not exist. Create it with PUT /locations/NAME first."
+    ),
+    Reason.NO_ITEM_YET.template: "There is no item {!r}: create it with PUT /items/SKU first.",
+    Reason.NO_LOCATION_YET.template: (
+        "There is no location {!r}: create it with PUT /locations/NAME first."
+    ),
+    "an import of counts requires a stocktake, and no other kind of import accepts one": (
+        "an import of counts requires a stocktake, as `count=ID`, and no other kind of import "
+        "accepts one"
+    ),
+    RESOLVE_ADVICE.template: "Send it again with the same key, or use the `outcome` link.",
 }
-"""Maps the advice in error messages to its equivalent over HTTP."""
+"""Replacements for the library's templates whose advice is different over HTTP."""
 
 RequestCode: TypeAlias = Literal[
     "busy",
@@ -76,9 +88,9 @@ def problem(
     `fields` are added to the body.
     """
     is_stale = compared and isinstance(error, StaleVersion)
-    body, status, headers = problem_of(error, 412 if is_stale else None)
-    for method, request in _WORDS.items():
-        body["detail"] = body["detail"].replace(method, request)
+    reworded = copy(error)
+    set_text(reworded, translate(text_of(error), _OWN_TEMPLATES))
+    body, status, headers = problem_of(reworded, 412 if is_stale else None)
     if isinstance(error, OutcomeUnknown) and error.idempotency_key:
         body["outcome"] = f"{root}/outcomes/{quote(error.idempotency_key, safe='')}"
     return JSONResponse(body | fields, status, headers)

@@ -13,7 +13,9 @@ from weakref import finalize
 from attrs import evolve
 from starlette.responses import Response, StreamingResponse
 
+from distinv._util.messages import set_text, text_of, with_paths
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.plain_texts import keeping_messages
 
 _PART_BYTES = 64 << 10
 
@@ -49,15 +51,26 @@ class StoredFile:
 
 @contextmanager
 def temporary_path(name: str, known_as: str = "") -> Iterator[Path]:
-    """Yield a path in a temporary directory. Errors call the file `known_as`, or else `name`."""
-    with TemporaryDirectory(prefix="distinv-") as folder:
+    """Yield a path in a temporary directory. Errors call the file `known_as`, or else `name`.
+
+    Within the block, an import returns and raises messages that still have their values.
+    """
+    with TemporaryDirectory(prefix="distinv-") as folder, keeping_messages():
         path = Path(folder, name)
+
+        def shown_as(mentioned: str) -> str:
+            # Visitors must not see the server's folders, such as that of the saved layouts.
+            if known_as and mentioned == str(path):
+                return known_as
+            return Path(mentioned).name
+
         try:
             yield path
         except InvalidRequest as error:
-            names = str(path), known_as or name
-            error.args = (str(error).replace(*names),)
+            set_text(error, with_paths(text_of(error), shown_as))
             if isinstance(error, AnswerNeeded):
-                asked = [evolve(each, text=each.text.replace(*names)) for each in error.questions]
-                error.questions = tuple(asked)
+                error.questions = tuple(
+                    evolve(question, text=with_paths(question.text, shown_as))
+                    for question in error.questions
+                )
             raise
