@@ -65,7 +65,7 @@ def test_mypy_rejects_misspelled_export_and_accepts_the_others(tmp_path: Path) -
 
 def test_names_load_from_a_zip_file_without_sources(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "frozen.zip", "w") as archive:
-        for name in ("__init__", "_util/__init__", "_util/lazy", "errors"):
+        for name in ("__init__", "_util/__init__", "_util/lazy", "_util/messages", "errors"):
             compiled = py_compile.compile(f"{PACKAGE / name}.py", str(tmp_path / "compiled"))
             archive.write(str(compiled), f"distinv/{name}.pyc")
     program = (

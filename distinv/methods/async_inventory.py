@@ -188,9 +188,10 @@ class AsyncInventory(AsyncMethods):
         """
         from distinv.files import import_export
         from distinv.files.booking.importing import RunOptions
+        from distinv.files.plain_texts import with_plain_texts
         from distinv.files.reading import table  # `files` is loaded on first use.
 
-        return await import_export.import_file(
+        importing = import_export.import_file(
             self._backend,
             Path(path),
             table.ReadingOptions(
@@ -225,6 +226,7 @@ class AsyncInventory(AsyncMethods):
                 refused_to=refused_to,
             ),
         )
+        return await with_plain_texts(importing)
 
     async def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport:
         """Take back as much of an import as possible, and report the rest.
@@ -246,8 +248,10 @@ class AsyncInventory(AsyncMethods):
             InvalidRequest: The import was into a stocktake, or the inventory is partitioned.
         """
         from distinv.files.booking import undo  # `files` is loaded on first use.
+        from distinv.files.plain_texts import with_plain_texts
 
-        return await undo.undo_import(self._backend, text_id(import_id), dry_run=dry_run)
+        undoing = undo.undo_import(self._backend, text_id(import_id), dry_run=dry_run)
+        return await with_plain_texts(undoing)
 
     async def export(
         self,
