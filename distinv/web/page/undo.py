@@ -11,6 +11,7 @@ from distinv.model import Line
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
+from distinv.web.page.returns import returned_units
 from distinv.web.page.visit import PageRoute, Visit
 
 
@@ -43,7 +44,12 @@ async def _show(visit: Visit) -> Response:
         raise NotFound(_("There is no such booking, or it has been archived."))
     page, pages = page_number(visit, len(lines))
     shown = lines[(page - 1) * ROWS : page * ROWS]
-    return visit.render("booking", booking=booking, lines=shown, page=page, pages=pages)
+    returned = None
+    if booking.is_sale:
+        returned = await returned_units(visit.client, booking, [line.sku for _index, line in shown])
+    return visit.render(
+        "booking", booking=booking, lines=shown, returned=returned, page=page, pages=pages
+    )
 
 
 async def _return(visit: Visit) -> Response:
