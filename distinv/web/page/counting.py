@@ -9,27 +9,47 @@ from zlib import crc32
 
 from distinv._util.times import parse_time
 from distinv.api.backend import backend_of
-from distinv.api.query_builders import PreparedQuery
+from distinv.api.query_builders import command_at
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
-from distinv.inventory.protocol.queries import CountsQuery
+from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.model import Count, CountLine, Item, datetime_of
+from distinv.web.idempotency import is_stored
+from distinv.web.page import queued
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
 from distinv.wire.versions import Since
 
+_TOTAL = "total"
+"""The reason of a typed total. The history does not otherwise tell replacing from adding."""
+_CLOCK_AHEAD = timedelta(minutes=5)
+"""A typed time may lie this far in the future, because the visitor's clock may be ahead."""
+_FIELD_CHARS = len("2026-12-31T23:59")
 
-def counted_at(visit: Visit) -> datetime | None:
-    """Return the time of the count that the visitor chose, or None for now."""
+
+def typed_text(visit: Visit) -> str:
+    """Return the time of the count from the form's field if it has one, or from the address."""
+    in_address = visit.query.get("at", "")
+    if "has_time_field" not in visit.form:  # An empty field is missing from the form.
+        return in_address
+    in_field = visit.form.get("at", "")
+    if in_field == in_address[:_FIELD_CHARS]:
+        return in_address  # The field is unchanged, and cannot hold the UTC offset.
+    return in_field
+
+
+def typed_time(visit: Visit) -> datetime | None:
+    """Return the time of the count that the visitor typed, if any. Raises FormError."""
     _ = visit.language
-    text = visit.query.get("at")
+    text = typed_text(visit)
     if not text:
         return None
     if visit.has_server_before(Since.ONE_COUNT_RULE):
         raise FormError(_("The servers need an upgrade to accept the time of a count."))
     with suppress(ValueError):
         time = parse_time(text)
-        latest = datetime.now(UTC) + timedelta(minutes=5)  # The visitor's clock may be ahead.
+        latest = max(datetime.now(UTC), visit.now()) + _CLOCK_AHEAD
         if datetime_of(0) < time < latest:
             return time
     raise FormError(_("The time of the count must be an unambiguous time in the past."))
@@ -42,9 +62,7 @@ async def record_scan(visit: Visit, number: int, item: Item) -> None:
     key = visit.form.get("key")
     if total:
         counted = visit.quantity(total, item)
-        await visit.client.record_count(
-            number, {item.sku: counted}, occurred_at=counted_at(visit), idempotency_key=key
-        )
+        await _record(visit, number, item.sku, counted, key, is_total=True)
     elif item.scale:
         raise FormError(
             _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
@@ -60,12 +78,11 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
     key = visit.form.get("key")
     if key:  # The same form may be sent for different items.
         key = f"{key}-{crc32(sku.encode()):x}"
-    record = partial(client.record_count, occurred_at=counted_at(visit), idempotency_key=key)
     # On servers that cannot add, a retried scan computes a different total, so its key is rejected
     # as reused. That means the scan was already counted.
     with suppress(IdempotencyKeyReused):
         try:
-            await record(number, {sku: quantity}, add=True)
+            await _record(visit, number, sku, quantity, key, is_total=False)
             return
         except DistinvError as error:
             if not is_unsupported(error) and type(error) is not Rejected:
@@ -79,7 +96,77 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
                 raise
         # These servers cannot add, so record the new total instead.
         total = quantity + (line.counted if line else 0)
-        await record(number, {sku: total})
+        await client.record_count(number, {sku: total}, idempotency_key=key)
+
+
+async def _record(
+    visit: Visit, number: int, sku: str, quantity: int, key: str | None, *, is_total: bool
+) -> None:
+    """Record a quantity with the typed time, or else with the time at which it was scanned."""
+    record = partial(
+        visit.client.record_count,
+        number,
+        {sku: quantity},
+        add=not is_total,
+        reason=_TOTAL if is_total else None,
+        idempotency_key=key,
+    )
+    typed = typed_time(visit)
+    if typed is not None:
+        await record(occurred_at=typed)
+        return
+    scanned = queued.made_at(visit)
+    if scanned is None:
+        await record()
+        return
+    has_waited = queued.has_waited(visit, scanned)
+    may_be_overtaken = has_waited and not (key and await is_stored(visit.client, key))
+    if visit.has_server_before(Since.ONE_COUNT_RULE):
+        if may_be_overtaken:
+            await _check_unmoved(visit, number, sku, scanned, is_total=is_total)
+        await record()
+        return
+    if may_be_overtaken:
+        await _check_not_recounted(visit, number, sku, scanned, is_total=is_total)
+    try:
+        await record(occurred_at=scanned)
+    except Rejected as error:
+        if not (error.reason or "").startswith("history_"):
+            raise
+        # The history is incomplete, as after a salvage. A count of the present needs none.
+        await _check_unmoved(visit, number, sku, scanned, is_total=is_total)
+        await record()
+
+
+async def _check_unmoved(
+    visit: Visit, number: int, sku: str, scanned: datetime, *, is_total: bool
+) -> None:
+    """Raise FormError if recording a scan without its time would cancel a movement."""
+    _ = visit.language
+    count = await visit.client.get_count(number)
+    if not is_total and _line_of(count, sku):
+        return  # The line already has the time of its first scan.
+    moved = await visit.client.ledger(sku=sku, location=count.location, since=scanned, limit=1)
+    if moved.items:
+        raise FormError(_("The stock has changed since the count. Enter a new total."))
+
+
+async def _check_not_recounted(
+    visit: Visit, number: int, sku: str, scanned: datetime, *, is_total: bool
+) -> None:
+    """Raise FormError if a scan that has waited would spoil a line that was begun after it.
+
+    Scans add up in any order. A total, however, must not replace newer scans, and already includes
+    the units of older ones.
+    """
+    _ = visit.language
+    line = await _dated_line(visit, number, sku)
+    if line is None or datetime_of(line.time_us) <= scanned + queued.SAME_MOMENT:
+        return
+    history = await backend_of(visit.client).query(command_at(line.seq))
+    reasons = [effect.about.reason for row in history.rows for effect in effects_of(row)]
+    if is_total or _TOTAL in reasons:
+        raise FormError(_("Not counted: {sku} was counted again while this scan waited.", sku=sku))
 
 
 async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) -> int:
@@ -118,7 +205,8 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
     client = visit.client
     sku = line.sku
     if not visit.has_server_before(Since.ONE_COUNT_RULE):
-        time = await _time_of(visit, count.id, sku)
+        dated = await _dated_line(visit, count.id, sku)
+        time = datetime_of(dated.time_us) if dated else None
         (new,) = await client.record_count(count.id, {sku: line.counted - 1}, occurred_at=time)
         if new.expected == line.expected or new.superseded:
             return
@@ -130,11 +218,10 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
     await client.record_count(count.id, {sku: total})
 
 
-async def _time_of(visit: Visit, number: int, sku: str) -> datetime | None:
-    """Return the time at which a line was counted, which a `CountLine` omits."""
-    query = PreparedQuery(CountsQuery(number), lambda answer: answer.counts[0].lines)
-    rows = await backend_of(visit.client).query(query)
-    return next((datetime_of(row.time_us) for row in rows if row.sku == sku and row.seq), None)
+async def _dated_line(visit: Visit, number: int, sku: str) -> CountLineRow | None:
+    """Return an item's line if it has a time. A line of protocol 2 has neither a seq nor a time."""
+    lines = await queued.dated_lines(visit.client, number)
+    return next((line for line in lines if line.sku == sku and line.seq), None)
 
 
 def _line_of(count: Count, sku: str) -> CountLine | None:

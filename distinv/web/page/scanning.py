@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from math import ceil
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
 from distinv.model import LedgerEntry, Receipt
+from distinv.web.page import queued
 from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
@@ -51,8 +55,13 @@ async def _change(visit: Visit) -> Response:
     try:
         screen.add_scans(visit.form.get("code", ""))
         if action == "book":
-            return await visit.booked(await screen.book(), screen.address())
+            return await screen.book()
         await screen.edit(action, argument)
+    except queued.Postponed as postponed:
+        problem = _("Counted since. Keep this tab open; it will book this within five minutes.")
+        response = screen.render(409, problem=problem)
+        response.headers["Retry-After"] = str(ceil(postponed.delay.total_seconds()))
+        return response
     except IdempotencyKeyReused as error:
         # The draft was changed after a booking whose response never arrived. Show that booking.
         visit.booking = await read_booking(visit.client, error.original_seq)
@@ -121,27 +130,50 @@ class _Screen:
             case "again" if argument.isdecimal() and len(argument) < 18:
                 await self.reopen(int(argument))
 
-    async def book(self) -> Receipt:
-        """Send the draft as one command of the chosen kind. Raises FormError if incomplete."""
-        _ = self._visit.language
-        client = self._visit.client
-        settings = self.settings
+    async def book(self) -> Response:
+        """Book the draft with the time at which its button was pressed, and show the result.
+
+        Raises FormError if the draft is incomplete, and Postponed if it must be sent again later.
+        """
+        visit = self._visit
+        _ = visit.language
         if not self.draft.lines:
             raise FormError(_("Scan an item first."))
         if any(self.draft.check(line).problem for line in self.draft.lines):
             raise FormError(_("Not booked: correct or remove the marked lines."))
         lines = self.draft.totals()
+        time = queued.made_at(visit)
+        send = partial(self._send, lines, time)
+        if time is None:
+            return await visit.booked(await send(), self.address())
+        locations = [self.settings["location"]]
+        if self.settings["kind"] == "move":
+            locations.append(self.settings["destination"])
+        movement = queued.QueuedMovement(visit, time, lines, locations)
+        receipt = await movement.book(self.settings["key"], send)
+        needs_recount = await movement.has_counted_twice(receipt)
+        return await visit.booked(receipt, self.address(), recount=needs_recount)
+
+    async def _send(self, lines: Mapping[str, int], time: datetime | None) -> Receipt:
+        """Send one command of the chosen kind. Raises FormError if a setting is missing."""
+        _ = self._visit.language
+        client = self._visit.client
+        settings = self.settings
         location = settings["location"]
         key = settings["key"]
         match settings["kind"]:
             case "delivery":
                 reference = settings["delivery_note"].strip()
                 return await client.receive(
-                    lines, location=location, reference=reference, idempotency_key=key
+                    lines,
+                    location=location,
+                    reference=reference,
+                    occurred_at=time,
+                    idempotency_key=key,
                 )
             case "move" if settings["destination"] not in ("", location):
                 return await client.transfer(
-                    lines, location, settings["destination"], idempotency_key=key
+                    lines, location, settings["destination"], occurred_at=time, idempotency_key=key
                 )
             case "move":
                 raise FormError(_("Choose the location to which the goods are moved."))
@@ -151,7 +183,11 @@ class _Screen:
                     raise FormError(_("Nothing is sold from {location}.", location=location))
                 reference = settings["reference"].strip()
                 return await client.purchase(
-                    lines, location=location, reference=reference, idempotency_key=key
+                    lines,
+                    location=location,
+                    reference=reference,
+                    occurred_at=time,
+                    idempotency_key=key,
                 )
             case "write-off" if settings["reason"]:
                 return await client.adjust(
@@ -159,6 +195,7 @@ class _Screen:
                     location=location,
                     reason=settings["reason"],
                     note=settings["note"].strip(),
+                    occurred_at=time,
                     idempotency_key=key,
                 )
             case "write-off":
@@ -214,6 +251,7 @@ class _Screen:
             status,
             kinds=self.kinds,
             kept=_KEPT,
+            age_max=queued.AGE_MAX,
             settings=settings,
             lines=[self.draft.check(line) for line in self.draft.lines],
             totals=self.draft.totals(),

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from contextlib import ExitStack, suppress
 from functools import partial
-from importlib.resources import files
 from urllib.parse import parse_qsl
 from weakref import WeakKeyDictionary
 
@@ -43,10 +42,12 @@ from distinv.web.page import (
     undo,
     uploads,
 )
+from distinv.web.page.cluster_clock import ClusterClock
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import (
     CREDENTIAL_COOKIE,
     LANGUAGE_COOKIE,
+    STATIC,
     NotModified,
     PageRoute,
     View,
@@ -81,7 +82,6 @@ _LOADING_S = 10.0
 """Maximum time for which a request waits for the first copy of the stock after a start."""
 _YEAR_S = 365 * 24 * 3600
 _MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
-_STATIC = files(__package__) / "static"
 
 
 @frozen
@@ -98,6 +98,8 @@ class Site:
     _routes: list[PageRoute] = field(
         factory=lambda: [route for each in _MODULES for route in each.routes()]
     )
+    _clock: ClusterClock = field(factory=ClusterClock)
+    _counting_lock: anyio.Lock = field(factory=anyio.Lock)
 
     def routes(self) -> list[Route]:
         routes = [
@@ -105,14 +107,17 @@ class Site:
             PageRoute("POST", "/ui/sign-in", self._sign_in),
             PageRoute("POST", "/ui/sign-out", _sign_out),
         ]
-        names = [file.name for file in _STATIC.iterdir() if _media_type(file.name)]
+        names = [file.name for file in STATIC.iterdir() if _media_type(file.name)]
         return [
             *[Route(r.path, partial(self._serve, r), methods=[r.method]) for r in routes],
             *[open_route(f"/ui/{name}", partial(_static, name)) for name in sorted(names)],
         ]
 
     async def _serve(self, route: PageRoute, request: Request) -> Response:
-        visit, view = Visit(request, self._stock, self._keys, route, self._routes), route.view
+        visit = Visit(
+            request, self._stock, self._keys, route, self._routes, self._clock, self._counting_lock
+        )
+        view = route.view
         with ExitStack() as stack:
             try:
                 self._enter_limit(stack, request)
@@ -134,6 +139,7 @@ class Site:
                 return Response(status_code=400)
         if request.query_params.get("lang") in LANGUAGES:
             visit.set_cookie(response, LANGUAGE_COOKIE, visit.language.code, _YEAR_S)
+        response.headers["Distinv-Time"] = str(self._clock.now_us() / 1_000)  # See clock.js.
         return response
 
     def _enter_limit(self, stack: ExitStack, request: Request) -> None:
@@ -157,8 +163,12 @@ class Site:
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
                 claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
+                _check_author(visit)
                 with suppress(DistinvError):  # A view that needs the stock reports the error.
                     await self._stock.wait(timeout=_LOADING_S)
+                dates_entries = visit.route.section in ("scan", "stocktakes")
+                if dates_entries and self._stock.is_current:
+                    await self._clock.synchronize(client)
                 visit.booking = await undo.booking_to_show(visit)
                 try:
                     response = await view(visit)
@@ -212,6 +222,13 @@ class Site:
         return await self._admit_with(token, remember, visit)
 
 
+def _check_author(visit: Visit) -> None:
+    """Reject a queued entry if someone else has signed in since it was made."""
+    _ = visit.language
+    if visit.form.get("made_by", visit.owner) != visit.owner:
+        raise RequestError(403, "permission_denied", _("Someone else has signed in."))
+
+
 async def _sign_out(visit: Visit) -> Response:
     response = visit.redirect("/")
     visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
@@ -233,5 +250,5 @@ def _media_type(name: str) -> str | None:
 
 
 async def _static(name: str, request: Request) -> Response:
-    content = (_STATIC / name).read_bytes()
+    content = (STATIC / name).read_bytes()
     return Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_media_type(name))

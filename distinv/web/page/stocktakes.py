@@ -1,4 +1,4 @@
-"""Views of stocktakes. Each scan is recorded in the cluster at once, not kept in the browser."""
+"""Views of stocktakes. Each scan is recorded in the cluster as soon as it arrives."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
-import anyio
 from starlette.responses import Response
 
 from distinv.client.attempts import is_unsupported
@@ -41,7 +40,7 @@ def routes() -> list[PageRoute]:
         PageRoute("GET", "/ui/stocktakes", listing, "stocktakes"),
         PageRoute("POST", "/ui/stocktakes", begin, "stocktakes"),
         PageRoute("GET", "/ui/stocktake", stocktake, "stocktakes"),
-        PageRoute("POST", "/ui/stocktake", partial(change, anyio.Lock()), "stocktakes"),
+        PageRoute("POST", "/ui/stocktake", change, "stocktakes"),
     ]
 
 
@@ -73,7 +72,7 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
     else:
         visit.stop_if_unchanged(copy.counted_at)
     try:
-        at = counting.counted_at(visit)
+        at = counting.typed_time(visit)
     except FormError as error:
         at = None
         visit.fail(error)
@@ -96,6 +95,7 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         count=count,
         show=show,
         at=at,
+        when=counting.typed_text(visit),
         may_count=may_count,
         rows=rows[(page - 1) * ROWS : page * ROWS],
         page=page,
@@ -108,7 +108,7 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
     )
 
 
-async def change(lock: anyio.Lock, visit: Visit) -> Response:
+async def change(visit: Visit) -> Response:
     """Handle the forms of a stocktake.
 
     Some commands depend on what was read just before them. The lock keeps the other requests of
@@ -121,8 +121,11 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
     sku = visit.query.get("sku", "")
     unknown_code = ""
     removed = 0
+    when = counting.typed_text(visit)
+    if action == "time":
+        return visit.redirect(visit.address(at=when))
     try:
-        async with lock:
+        async with visit.counting_lock:
             if action == "apply":
                 return await _apply(visit, number)
             if action == "discard":
@@ -143,7 +146,7 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await stocktake(visit, unknown_code)
-    return visit.redirect(visit.address(sku="", last=sku, removed=removed))
+    return visit.redirect(visit.address(sku="", last=sku, removed=removed, at=when))
 
 
 async def _apply(visit: Visit, number: int) -> Response:

@@ -5,10 +5,14 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
+from functools import cache
 from hashlib import blake2b
+from importlib.resources import files
 from typing import Any, Literal, TypeAlias, get_args
 from urllib.parse import parse_qsl, urlencode
 
+import anyio
 from attrs import frozen
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
@@ -23,18 +27,20 @@ from distinv.entry import NodeId
 from distinv.http_errors import detail_of, status_of
 from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.inventory.protocol.rejections import Reason, reason_of
-from distinv.model import MAIN, Item, Receipt, Shortage
+from distinv.model import MAIN, Item, Receipt, Shortage, datetime_of
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page.booking import Booking
+from distinv.web.page.cluster_clock import ClusterClock
 from distinv.web.page.language import FormError, Language, QuantityQuestioned, choose_language
 from distinv.web.problems import RequestError
 
 CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
 READ_TIMEOUT_S = 2.0
-_SHOWN_ONCE = ("booked", "undone", "saved", "code")
+STATIC = files(__package__) / "static"
+_SHOWN_ONCE = ("booked", "undone", "saved", "code", "recount")
 """Query parameters that report the result of a form. Links from the page do not repeat them."""
 _CODE_CHARS_MIN, _CODE_CHARS_MAX = 4, 40
 """Lengths of a code that is recognized next to other text in a field."""
@@ -98,6 +104,11 @@ def new_key() -> str:
     return f"page-{secrets.token_hex(12)}"
 
 
+@cache
+def _checksum_of(static_name: str) -> str:
+    return blake2b((STATIC / static_name).read_bytes(), digest_size=4).hexdigest()
+
+
 class Visit:
     client: InventoryClient
     """The visitor's client, set by `admit`."""
@@ -109,8 +120,13 @@ class Visit:
         keys: KeysInUse,
         route: PageRoute,
         routes: Sequence[PageRoute],
+        clock: ClusterClock,
+        counting_lock: anyio.Lock,
     ) -> None:
         self.request = request
+        self.clock = clock
+        self.counting_lock = counting_lock
+        """Keeps this process from changing a stocktake between a query and a command."""
         self.route = route
         self.headers = headers_of(request.scope)
         self.query = request.query_params
@@ -133,6 +149,17 @@ class Visit:
 
     def admit(self, client: InventoryClient, claims: Claims | None, *, signed_in: bool) -> None:
         self.admitted, self.client, self.claims, self.signed_in = True, client, claims, signed_in
+
+    @property
+    def owner(self) -> str:
+        """The visitor as the author of queued entries, or "" if nobody has been admitted."""
+        if not self.admitted:
+            return ""
+        return f"credential {self.claims.name}" if self.claims else "anonymous"
+
+    def now(self) -> datetime:
+        """Return the cluster time."""
+        return datetime_of(self.clock.now_us())
 
     def may(self, right: str, locations: Collection[str | None] = ()) -> bool:
         """Return whether to show forms that need `right` at `locations`. This enforces nothing."""
@@ -209,6 +236,10 @@ class Visit:
         """Return the URL for a route, with the path prefix. Empty parameters are left out."""
         return f"{self.request.scope.get('root_path', '')}{with_query(path, query)}"
 
+    def asset(self, name: str) -> str:
+        """Return a static file's URL, which changes with it so that caches cannot mix releases."""
+        return self.url(f"/ui/{name}", v=_checksum_of(name))
+
     def is_page(self, path: str) -> bool:
         return any(route.method == "GET" and route.path == path for route in self._routes)
 
@@ -264,7 +295,7 @@ class Visit:
         `shown` is the data that the page displays.
         """
         stock = self.stock
-        state = shown, stock.is_current, stock.leader_changes, self.language.code
+        state = shown, stock.is_current, stock.leader_changes, self.language.code, self.owner
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
         self.version = f'W/"{blake2b(repr((state, servers)).encode(), digest_size=8).hexdigest()}"'
         if not for_query(self.headers).passes_if_none_match(self.version):

@@ -6,18 +6,30 @@ const POLL_MS = 400;
 const RETRY_MS = 1000;
 const TIMEOUT_MS = 30000;
 const SCANNER_KEY_MS = 50;
+// The person for whom this view was rendered, or "" if the server could not admit anyone.
+const OWNER = document.body.dataset.owner;
 
 const byId = (id) => document.getElementById(id);
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+// Requests a view. The result has no `view` unless the page itself has answered.
 async function load(url, options, timeoutMs) {
   const request = new AbortController();
   const timer = setTimeout(() => request.abort(), timeoutMs);
   try {
+    const sent = { byStopwatch: performance.now(), byCalendar: Date.now() };
     const response = await fetch(url, { ...options, signal: request.signal });
+    readClusterTime(response, sent);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     showLocalTimes(page);
-    return { status: response.status, page, view: page.body.dataset.view, address: response.url };
+    return {
+      status: response.status,
+      page,
+      view: page.body.dataset.view,
+      address: response.url,
+      redirected: response.redirected,
+      retryAfterMs: response.headers.get("Retry-After") * 1000,
+    };
   } catch (error) {
     return { status: 503 };
   } finally {
@@ -25,15 +37,48 @@ async function load(url, options, timeoutMs) {
   }
 }
 
-function showLocalTimes(page) {
+function readClusterTime(response, sent) {
+  const time = Number(response.headers.get("Distinv-Time"));
+  const receivedAt = performance.now();
+  // If the device slept during the request, the reported time may be from before the sleep.
+  const slept = Date.now() - sent.byCalendar - (receivedAt - sent.byStopwatch);
+  if (time && slept < CLOCK_JITTER_MS) clock.synchronize(time, sent.byStopwatch, receivedAt);
+}
+
+// All tabs share the sign-in, so another tab can change the person behind this one's requests.
+function isForSomeoneElse(page) {
+  const { owner } = page.body.dataset;
+  return Boolean(owner) && owner !== OWNER;
+}
+
+// Whether the tab is about to load another view, and is not being closed.
+let isChangingView = false;
+
+function noteViewChange() {
+  isChangingView = true;
+  setTimeout(() => (isChangingView = false), RETRY_MS); // A download leaves this view open.
+}
+
+let isReloading = false;
+
+// Loads the view again without resubmitting a form. A second call would restart a slow load.
+function reloadView() {
+  if (isReloading) return;
+  isReloading = true;
+  noteViewChange();
+  location.replace(document.body.dataset.url || document.body.dataset.root);
+}
+
+function localTime(date) {
   const language = document.documentElement.lang;
   const locale = navigator.language.startsWith(language) ? navigator.language : language;
-  for (const time of page.querySelectorAll("time")) {
-    const at = new Date(time.dateTime);
-    const today = at.toDateString() === new Date().toDateString();
-    const style = today ? { timeStyle: "medium" } : { dateStyle: "short", timeStyle: "short" };
-    time.textContent = at.toLocaleString(locale.split("@")[0], style);
-  }
+  const isToday = date.toDateString() === new Date().toDateString();
+  const style = isToday ? { timeStyle: "medium" } : { dateStyle: "short", timeStyle: "short" };
+  return date.toLocaleString(locale.split("@")[0], style);
+}
+
+function showLocalTimes(page) {
+  for (const time of page.querySelectorAll("time")) time.textContent = localTime(new Date(time.dateTime));
 }
 
 // Patches only the nodes that differ, which preserves focus, selection and screen reader position.
@@ -69,14 +114,17 @@ async function stayLive() {
   for (;;) {
     await pause(POLL_MS);
     if (document.hidden || (toggle && !toggle.checked)) continue;
+    const { url } = shown;
     const headers = { "If-None-Match": shown.version };
-    const { status, page, view } = await load(shown.url, { headers }, 5000);
+    const { status, page, view } = await load(url, { headers }, 5000);
+    if (url !== shown.url) continue; // The response's links lack a time that was just typed.
     byId("offline").hidden = status === 304 || view === shown.view;
-    if (view === shown.view) {
+    if (view === shown.view && !isForSomeoneElse(page)) {
       shown.version = page.body.dataset.version;
       for (const part of document.querySelectorAll("[data-live]")) update(part, page.getElementById(part.id));
-    } else if (view && status < 500 && !window.hasUnsaved?.()) {
-      return location.replace(shown.url);
+      dispatchEvent(new Event("liveupdate"));
+    } else if (view && status < 500) {
+      return reloadView();
     }
   }
 }
@@ -99,6 +147,7 @@ function acceptScanner(code) {
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     const field = event.target;
+    if (field.type === "datetime-local") return; // Tab moves between the parts of a time.
     const takesText = field.matches("textarea, input:not([type=checkbox], [type=radio])");
     if (event.timeStamp - typedAt > SCANNER_KEY_MS) burst = 0;
     if (/^\S$/u.test(event.key)) {

@@ -1,250 +1,413 @@
-// The scan screen. The server turns the form's fields and one step (some scans, or a button) into
-// the next form. This script queues the steps, because a scanner types faster than a page loads,
-// and keeps the fields and the queue in the tab's storage, so that a reload loses nothing.
+// The scan screen, which collects a draft and hands it to the queue of queue.js.
 //
-// A list is such a set of fields with its steps. The form shows one list, the draft. Pressing Book
-// moves the draft to the bookings and starts another, so later scans can never join it. A booking
-// is "waiting" until it is "booked", or "held" until someone edits it again.
+// The draft is the form's fields, and the steps (scans and buttons) that the server has yet to apply
+// to them. It is kept in the tab's storage, so that a reload loses nothing. The settings, such as
+// the kind and the location, change without the server, and a booking reads them from the screen.
+// The button therefore books what it names, even during an outage.
 "use strict";
 
-const SCANS_PER_REQUEST = 100;
 const SLOW_MS = 1500;
 const SAME_CUSTOMER_MS = 5000; // After a longer wait, the next scan may be for someone else.
 const NAMES_SHOWN = 6;
 
-function fieldsOf(form) {
-  const fields = new URLSearchParams(new FormData(form));
-  fields.delete("code");
-  return fields.toString();
-}
-
+// Describes the lines that a form shows, as in "2 × Mug".
 function linesOf(form) {
   return [...form.querySelectorAll("#draft-lines li")].map(
     (line) => `${line.querySelector("[name^=quantity]").value} × ${line.querySelector("b").textContent}`,
   );
 }
 
+// Describes the scans that the server has not yet turned into lines.
 function unsentScans(list) {
   const counts = new Map();
-  for (const { code } of list.steps) if (code) counts.set(code, (counts.get(code) || 0) + 1);
+  for (const { code } of list.steps) {
+    if (code) counts.set(code, (counts.get(code) || 0) + 1);
+  }
   return [...counts].map(([code, count]) => `${count} × ${code}`);
 }
 
 const hasSentLines = (list) => /(^|&)quantity\./.test(list.fields);
-const hasLines = (list) => list.steps.some((step) => step.code) || hasSentLines(list);
-const newKey = () => `page-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
-const kindSteps = (list) => list.steps.filter((step) => step.do?.startsWith("kind "));
+const hasLines = (list) => hasSentLines(list) || list.steps.some((step) => step.code);
 
-function runScanScreen(form) {
-  const url = form.getAttribute("action");
-  const code = form.elements.code;
-  const storageKey = `draft ${url} ${form.dataset.owner}`;
-  let { bookings = [], ...draft } = JSON.parse(sessionStorage.getItem(storageKey)) || { fields: fieldsOf(form), steps: [] };
-  let isShown = draft.fields === fieldsOf(form); // Whether the form shows draft.fields.
-  let isSending = false;
-  let watchedUntil = 0; // Until this time, the last booking returns to the form if it is rejected.
+// A field that has been edited ignores its attributes, so patching them is not enough.
+function showDefault(field) {
+  if (field.tagName === "OPTION") field.selected = field.defaultSelected;
+  else if (field.value !== field.defaultValue) field.value = field.defaultValue;
+}
 
-  const firstWaiting = () => bookings.find((each) => each.status === "waiting");
-  const nextToSend = () => firstWaiting() || (draft.steps.length ? draft : null);
+class ScanScreen {
+  isSending = false;
+  slowTimer = null;
+  // Whether the form has the draft's lines. After a reload, the server must render them first.
+  isShown = true;
+  // Until this cluster time, the last booking returns to the form if it is refused.
+  watchedUntil = 0;
 
-  function save() {
-    sessionStorage.setItem(storageKey, JSON.stringify({ ...draft, bookings }));
-    for (const part of form.querySelectorAll("#settings, #collected")) part.inert = !isShown;
-    form.setAttribute("aria-busy", Boolean(nextToSend()));
-    byId("unsent").textContent = unsentScans(draft).join(", ");
-    const fresh = byId("bookings").cloneNode();
-    fresh.append(...bookings.map(describe));
-    update(byId("bookings"), fresh);
+  constructor(form) {
+    this.form = form;
+    this.code = form.elements.code;
+    this.url = form.getAttribute("action");
+    this.storageKey = `draft ${this.url} ${form.dataset.owner}`;
+    this.draft = { fields: fieldsOf(form), steps: [], lines: linesOf(form) };
   }
 
-  function describe(booking, at) {
-    const row = byId(`booking-${booking.status}`).content.firstElementChild.cloneNode(true);
-    const fields = new URLSearchParams(booking.fields);
-    const kind = kindSteps(booking).at(-1)?.do || `kind ${fields.get("kind")}`;
-    const tab = [...form.querySelectorAll(".tabs button")].find((each) => each.value === kind);
-    const lines = [...(booking.lines || []), ...unsentScans(booking)];
-    const goods = lines.slice(0, NAMES_SHOWN).join(", ") + (lines.length > NAMES_SHOWN ? ", …" : "");
-    row.querySelector("small").textContent = [tab?.textContent, fields.get("reference"), goods].filter(Boolean).join(" · ");
-    row.querySelector("p").textContent = booking.problem || "";
-    row.querySelector("a")?.setAttribute("href", booking.link);
-    row.querySelector("button")?.setAttribute("value", at);
-    return row;
+  // --- starting ---------------------------------------------------------------------------------
+
+  start() {
+    this.listen();
+    const stored = JSON.parse(sessionStorage.getItem(this.storageKey));
+    const givenCodes = [...this.form.querySelectorAll("#draft-lines [data-key=code]")];
+    // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
+    // they are from a scan that the browser submitted before this script had loaded.
+    const isFromAddress = /[?&]key=/.test(location.search);
+    if (givenCodes.length) history.replaceState(null, "", this.url);
+    if (stored) {
+      this.restore(stored);
+      if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
+    }
+    this.send();
   }
 
-  function enqueue(step) {
-    if (step.do !== "book") draft.steps.push(step);
-    else if (hasLines(draft)) queueBooking();
-    send();
-  }
-
-  function queueBooking() {
-    if (!firstWaiting()) forgetBooked();
-    // A duplicated tab sends the queue too, so a list that has no key yet must get it now.
-    draft.steps.push({ do: "book", key: hasSentLines(draft) ? null : newKey() });
-    bookings.push(Object.assign(draft, { status: "waiting", problem: "" }));
-    watchedUntil = Date.now() + SAME_CUSTOMER_MS;
-    // The server gives the new list its key together with the first line.
-    const kept = form.dataset.kept.split(" ");
-    const settings = [...new URLSearchParams(draft.fields)].filter(([name]) => kept.includes(name));
-    draft = { fields: new URLSearchParams(settings).toString(), steps: kindSteps(draft) };
-    for (const field of form.querySelectorAll("#settings input")) if (!kept.includes(field.name)) field.value = "";
-    clearForm();
-  }
-
-  function forgetBooked() {
-    bookings = bookings.filter((each) => each.status !== "booked");
-  }
-
-  function clearForm() {
-    for (const each of document.querySelectorAll("#draft-lines li, #collected details, #finish-draft span, #booked, #problem")) each.remove();
-    history.replaceState(null, "", url);
-  }
-
-  // Makes a held booking the draft. A draft that has lines is held in its place.
-  function reopen(booking) {
-    const replacement = hasLines(draft) ? [Object.assign(draft, { status: "held", problem: "" })] : [];
-    bookings.splice(bookings.indexOf(booking), 1, ...replacement);
-    [draft, isShown, watchedUntil] = [booking, false, 0];
-  }
-
-  async function send() {
-    save();
-    if (isSending) return;
-    isSending = true;
-    while (nextToSend()) {
-      const slow = setTimeout(() => (byId("queued").hidden = false), SLOW_MS);
-      while (nextToSend() && !(await sendStep(nextToSend()))) {
-        watchedUntil = 0;
-        await pause(RETRY_MS);
+  // Release 0.4.0 stored its bookings with the draft, and the presses of all buttons as steps.
+  // Repeating those presses moves the bookings to the queue.
+  restore({ bookings = [], ...draft }) {
+    const unbooked = bookings.filter((booking) => booking.status !== "booked");
+    for (const list of [...unbooked, draft]) {
+      this.open({ ...list, steps: [] });
+      for (const step of list.steps) {
+        if (step.do === "book") this.book(step.key);
+        else if (step.do?.startsWith("kind ")) this.press(step.do);
+        else if (!step.isRestore) this.draft.steps.push(step);
       }
-      clearTimeout(slow);
+      if (list.status === "held") queue.add({ ...this.toEntry(), status: "held", problem: list.problem });
+    }
+  }
+
+  listen() {
+    const { form, code } = this;
+    acceptScanner(code);
+    form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      const action = event.submitter ? event.submitter.value : "add";
+      if (code.value.trim()) this.draft.steps.push({ code: code.value });
+      code.value = "";
+      code.focus({ preventScroll: action !== "add" });
+      if (action !== "add") this.press(action);
+      this.send();
+    });
+    form.addEventListener("input", (event) => {
+      if (event.target === code) return;
+      if (event.target.name === "location") this.offerDestinations();
+      this.readForm();
+      this.save();
+    });
+    form.addEventListener("change", (event) => {
+      if (event.target === code) return;
+      this.draft.steps.push({}); // The server checks the new value.
+      this.send();
+    });
+    // The next digits replace a quantity instead of being appended to it.
+    form.addEventListener("focusin", (event) => {
+      if (event.target.matches(".amount input")) event.target.select();
+    });
+    addEventListener("pageshow", (event) => {
+      if (event.persisted) reloadView();
+    });
+    onRowAction("edit", (entry) => {
+      this.reopen(entry, entry.madeAt);
+      this.clearNotices();
+      code.focus();
+      this.send();
+    });
+    queue.changeListeners.push(() => this.showProgress());
+    queue.onOutcome = (entry, response) => {
+      if (entry.type === "booking") this.showBookingOutcome(entry, response);
+    };
+  }
+
+  // --- settings ---------------------------------------------------------------------------------
+
+  settingFields() {
+    return [...this.form.querySelectorAll("#settings :is(input, select)")];
+  }
+
+  // Returns the settings as the screen shows them.
+  settings() {
+    return Object.fromEntries(this.settingFields().map((field) => [field.name, field.value]));
+  }
+
+  showSettings(fields) {
+    const values = new URLSearchParams(fields);
+    for (const field of this.settingFields()) {
+      if (field.name === "kind") this.showKind(values.get("kind"));
+      else field.value = values.get(field.name) || "";
+      if (field.name === "location") this.offerDestinations(); // The destination is set after it.
+    }
+  }
+
+  // Changes the tab, the visible settings, the button and the submitted kind, all at once.
+  showKind(kind) {
+    const tabs = [...this.form.querySelectorAll(".tabs button")];
+    const chosen = tabs.find((tab) => tab.value === `kind ${kind}`);
+    if (!chosen) return; // The credential no longer allows this kind.
+    for (const tab of tabs) tab.setAttribute("aria-current", tab === chosen);
+    for (const part of this.form.querySelectorAll("[data-kind]")) part.hidden = part.dataset.kind !== kind;
+    this.form.querySelector("button[value=book]").textContent = chosen.dataset.book;
+    this.form.elements.kind.value = kind;
+    const locationLabel = byId("location-label");
+    if (locationLabel) locationLabel.textContent = chosen.dataset.location;
+  }
+
+  // A move can go to any location except its source.
+  offerDestinations() {
+    const { location: source, destination } = this.form.elements;
+    if (!source.options) return; // There is only one location.
+    const chosen = destination.value;
+    const prompts = [...destination.options].filter((option) => !option.value);
+    const others = [...source.options].filter((option) => !option.selected);
+    const options = others.map(({ text, value }) => new Option(text, value, false, value === chosen));
+    destination.replaceChildren(...prompts, ...options);
+  }
+
+  // --- changing the draft -----------------------------------------------------------------------
+
+  // Handles a button, if possible without the server, so that the screen shows its effect at once.
+  press(action) {
+    const [verb, argument] = action.split(" ");
+    if (verb === "book") {
+      this.book();
+      return;
+    }
+    if (verb === "choose" || verb === "again") {
+      const isRepeated = this.draft.steps.at(-1)?.do === action;
+      if (!isRepeated) this.draft.steps.push({ do: action });
+      return;
+    }
+    if (verb === "kind") this.showKind(argument);
+    if (verb === "remove") this.form.querySelector(`#draft-lines [data-key="${argument}"]`).remove();
+    if (verb === "clear") this.startDraft();
+    byId("problem")?.remove();
+    this.readForm();
+    this.draft.steps.push({}); // The server updates the warnings about the stock.
+  }
+
+  // Copies the person's changes from the form to the draft.
+  readForm() {
+    const { draft, form } = this;
+    if (this.isShown) {
+      draft.fields = fieldsOf(form);
+      draft.lines = linesOf(form);
+    } else {
+      draft.fields = withFields(draft.fields, this.settings());
+    }
+    if (!hasLines(draft)) delete draft.madeAt; // The next scan starts a new booking.
+  }
+
+  startDraft() {
+    this.clearLines();
+    this.draft = { fields: fieldsOf(this.form), steps: [], lines: [] };
+    this.isShown = true;
+  }
+
+  // Makes a list the draft. Its settings appear at once, and its lines when the server answers.
+  open({ fields, steps, lines = [], madeAt }) {
+    this.clearLines();
+    this.showSettings(fields);
+    this.draft = { fields, steps: [{ isRestore: true }, ...steps], lines, madeAt };
+    this.isShown = false;
+  }
+
+  // Makes a held booking the draft, to be booked with the time `madeAt` if that is still usable. A
+  // draft that has lines is held in its place.
+  reopen(entry, madeAt) {
+    if (hasLines(this.draft)) {
+      queue.add({ ...this.toEntry(), status: "held", madeAt: this.draft.madeAt ?? null });
+    }
+    const isUsable = typeof madeAt === "number" && clock.now() - madeAt < Number(this.form.dataset.ageMax);
+    const fields = withFields(entry.fields, entry.fixed);
+    this.open({ ...entry, fields, madeAt: isUsable ? madeAt : undefined });
+    this.watchedUntil = 0;
+    this.save();
+    queue.remove(entry);
+  }
+
+  // Moves the draft to the queue and starts another, so that later scans can never join it.
+  book(key) {
+    if (!hasLines(this.draft)) return;
+    if (!queue.next()) queue.forgetBooked();
+    queue.add(this.toEntry(key));
+    this.watchedUntil = clock.now() + SAME_CUSTOMER_MS;
+    const kept = this.form.dataset.kept.split(" ");
+    for (const field of this.settingFields()) {
+      if (!kept.includes(field.name)) field.value = "";
+    }
+    this.startDraft();
+    this.clearNotices();
+  }
+
+  // Returns the draft as an entry for the queue. `key` is given only if 0.4.0 has chosen one.
+  toEntry(key) {
+    const { draft } = this;
+    const settings = this.settings();
+    // The server gives a list its key with the first line, so that a duplicated tab has the same.
+    settings.key = key || (hasSentLines(draft) ? settings.key : newKey());
+    return {
+      type: "booking",
+      url: this.url,
+      fields: draft.fields,
+      // Other steps only refresh the screen, or would add lines that the person has not seen.
+      steps: draft.steps.filter((step) => step.code || step.do?.startsWith("choose ")),
+      fixed: { ...settings, do: "book" },
+      lines: draft.lines,
+      label: this.describe(settings),
+      madeAt: draft.madeAt,
+    };
+  }
+
+  // Describes the draft, as in "Sale · shop · R-17 · 2 × Mug".
+  describe(settings) {
+    const parts = [this.form.querySelector(".tabs [aria-current=true]").textContent];
+    if (settings.kind === "move") parts.push(`${settings.location} → ${settings.destination}`);
+    else if (byId("location-label")) parts.push(settings.location);
+    if (settings.kind === "sale" && settings.reference) parts.push(settings.reference);
+    const goods = [...this.draft.lines, ...unsentScans(this.draft)];
+    if (goods.length > NAMES_SHOWN) goods.splice(NAMES_SHOWN, Infinity, "…");
+    return [...parts, goods.join(", ")].join(" · ");
+  }
+
+  // --- sending the draft's steps ----------------------------------------------------------------
+
+  save() {
+    sessionStorage.setItem(this.storageKey, JSON.stringify(this.draft));
+    this.showProgress();
+  }
+
+  async send() {
+    this.save();
+    if (this.isSending) return;
+    this.isSending = true;
+    while (this.draft.steps.length) {
+      await this.sendNextStep();
+      this.save();
+    }
+    this.isSending = false;
+  }
+
+  async sendNextStep() {
+    const { draft } = this;
+    const sentFields = draft.fields;
+    const { response, stepsSent } = await sendStep(this.url, draft);
+    if (!response) {
+      await pause(RETRY_MS);
+      return;
+    }
+    // The response is out of date if the draft was booked or edited in the meantime.
+    if (draft !== this.draft || draft.fields !== sentFields) return;
+    const [step] = draft.steps.splice(0, stepsSent);
+    this.showStep(step, response);
+  }
+
+  // --- showing ----------------------------------------------------------------------------------
+
+  // Shows what the draft contains beyond the form, and a warning once the server is slow.
+  showProgress() {
+    const { draft } = this;
+    const unshownLines = this.isShown ? [] : draft.lines;
+    byId("unsent").textContent = [...unshownLines, ...unsentScans(draft)].join(", ");
+    byId("original-time").hidden = !draft.madeAt;
+    if (draft.madeAt) byId("original-time").querySelector("b").textContent = localTime(new Date(draft.madeAt));
+    const isBusy = Boolean(draft.steps.length || queue.next());
+    this.form.setAttribute("aria-busy", isBusy);
+    if (isBusy) {
+      this.slowTimer ??= setTimeout(() => (byId("queued").hidden = false), SLOW_MS);
+    } else {
+      clearTimeout(this.slowTimer);
+      this.slowTimer = null;
       byId("queued").hidden = true;
-      save();
     }
-    isSending = false;
   }
 
-  // Returns false if the request must be repeated. The booking's key is one of the fields.
-  async function sendStep(list) {
-    const [step] = list.steps;
-    const end = list.steps.findIndex((each, at) => !each.code || at === SCANS_PER_REQUEST);
-    const scans = list.steps.slice(0, end < 0 ? undefined : end).map((each) => each.code);
-    if (step.key) {
-      const fields = new URLSearchParams(list.fields);
-      fields.set("key", step.key);
-      list.fields = fields.toString();
-    }
-    const sent = list.fields;
-    const body = new URLSearchParams(`${sent}&${new URLSearchParams({ code: scans.join("\n"), do: step.do || "" })}`);
-    const { status, page, view, address } = await load(url, { method: "POST", body }, TIMEOUT_MS);
-    if (view === "sign_in") location.reload();
-    if (!view || view === "sign_in" || status >= 500 || status === 408) return false;
-    if (list.fields !== sent) return true; // A field was edited meanwhile, so the step is sent again.
-    list.steps.splice(0, scans.length || 1);
-    const [next, problem] = [page.getElementById("draft"), page.getElementById("problem")];
-    if (step.do === "book" && !problem) {
-      showBooked(list, page, address);
-      return true;
-    }
-    if (next) Object.assign(list, { fields: fieldsOf(next), lines: linesOf(next) });
-    if (list === draft) show(page, step, address);
-    else if (problem) showRejected(list, page, step, address);
-    return true;
+  // Shows the response to a step, and beeps if the step has caused a problem.
+  showStep(step, response) {
+    const markedBefore = this.markedLines();
+    if (response.page.getElementById("draft")) this.showForm(response.page);
+    if (step.do?.startsWith("again ")) this.showNotice(response);
+    // An error stays visible while scanning goes on, until a button is pressed.
+    if (step.do) byId("problem")?.remove();
+    const problem = response.page.getElementById("problem");
+    if (problem) this.showProblem(problem);
+    const isScanMarked = step.code && this.form.querySelector("li:first-child.attention");
+    const hasNewMark = !step.isRestore && this.markedLines().some((id) => !markedBefore.includes(id));
+    if (problem || isScanMarked || hasNewMark) beep();
   }
 
-  function showBooked(booking, page, address) {
-    Object.assign(booking, { status: "booked", link: page.getElementById("booked").dataset.link });
-    if (bookings.length === 1) {
-      forgetBooked();
-      showOutcome(page, address);
+  markedLines() {
+    return [...this.form.querySelectorAll(".attention")].map((line) => line.dataset.key);
+  }
+
+  showForm(page) {
+    const { form } = this;
+    for (const part of form.querySelectorAll("[data-part]")) update(part, page.getElementById(part.id));
+    for (const field of form.querySelectorAll("[data-part] :is(input, option)")) showDefault(field);
+    // Links open a new tab only for browsers without JavaScript, which would lose the draft.
+    for (const link of form.querySelectorAll("a[target]")) link.removeAttribute("target");
+    this.isShown = true;
+    this.readForm();
+  }
+
+  showBookingOutcome(entry, response) {
+    if (entry.status === "held") {
+      this.showRefusal(entry, response);
+    } else if (queue.own("booking").length === 1 && !entry.problem) {
+      queue.remove(entry); // A single booking gets the full notice, with its Undo button.
+      this.showNotice(response);
     }
-    if (!draft.steps.length) draft.steps.push({ isRestore: true });
+    // The stock has changed, so the draft's figures are out of date.
+    if (!this.draft.steps.length) this.draft.steps.push({ isRestore: true });
+    scrollTo(0, 0);
+    this.send();
+  }
+
+  // Returns a refused booking to the form if its customer is still there. The goods have then not
+  // left yet, so the booking does not keep its time.
+  showRefusal(entry, response) {
+    if (response.page.getElementById("booked")) this.showNotice(response); // An earlier version.
+    const isWatched = entry === queue.own("booking").at(-1) && clock.now() < this.watchedUntil;
+    const isFormInUse = hasLines(this.draft) || this.code.value || !this.hasSettingsOf(entry);
+    const problem = response.page.getElementById("problem");
+    if (!isWatched || isFormInUse || !problem) return;
+    const isOld = clock.now() - entry.madeAt > SAME_CUSTOMER_MS;
+    this.reopen(entry, isOld ? entry.madeAt : undefined);
+    this.showProblem(problem);
+  }
+
+  // A person who has chosen another kind or location has moved on to the next booking.
+  hasSettingsOf(entry) {
+    const { kind, location } = this.settings();
+    return kind === entry.fixed.kind && location === entry.fixed.location;
+  }
+
+  showProblem(problem) {
+    byId("problem")?.remove();
+    byId("offline").after(problem);
     scrollTo(0, 0);
   }
 
-  function showRejected(booking, page, step, address) {
-    const steps = booking.steps.filter((each) => each.do !== "book");
-    Object.assign(booking, { status: "held", steps, problem: page.getElementById("problem").textContent });
-    const isWatched = booking === bookings.at(-1) && Date.now() < watchedUntil;
-    if (isWatched && !hasLines(draft) && !code.value && page.getElementById("draft")) {
-      reopen(booking);
-      return show(page, step, address);
-    }
-    if (page.getElementById("booked")) showOutcome(page, address); // An earlier version of the list.
-    if (!draft.steps.length) draft.steps.push({ isRestore: true });
-    scrollTo(0, 0);
-    beep();
-  }
-
-  function showOutcome(page, address) {
+  // Shows a response's "Booked" notice, and takes its address so that a reload keeps the notice.
+  showNotice({ page, address }) {
     update(byId("outcome"), page.getElementById("outcome"));
     history.replaceState(null, "", address);
   }
 
-  function show(page, step, address) {
-    const marked = () => [...form.querySelectorAll(".attention")].map((each) => each.dataset.key);
-    const before = marked();
-    if (page.getElementById("draft")) {
-      for (const part of form.querySelectorAll("[data-part]")) update(part, page.getElementById(part.id));
-      for (const field of form.querySelectorAll("[data-part] :is(input, option)")) showDefault(field);
-      for (const link of form.querySelectorAll("a[target]")) link.removeAttribute("target");
-      draft.fields = fieldsOf(form);
-      isShown = true;
-    }
-    // An error stays visible while scanning goes on, until a button is pressed.
-    const problem = page.getElementById("problem");
-    if (problem || step.do) byId("problem")?.remove();
-    if (problem) byId("offline").after(problem);
-    if (/^(book|again)/.test(step.do)) showOutcome(page, address);
-    if (problem) scrollTo(0, 0);
-    const isNewestMarked = step.code && form.querySelector("li:first-child.attention");
-    if (problem || isNewestMarked || (!step.isRestore && marked().some((key) => !before.includes(key)))) beep();
+  clearLines() {
+    for (const part of this.form.querySelectorAll("#draft-lines li, #collected details, #finish-draft span")) part.remove();
   }
 
-  // A field that has been edited ignores its attributes.
-  function showDefault(field) {
-    if (field.tagName === "OPTION") field.selected = field.defaultSelected;
-    else if (field.value !== field.defaultValue) field.value = field.defaultValue;
+  clearNotices() {
+    byId("booked")?.remove();
+    byId("problem")?.remove();
+    history.replaceState(null, "", this.url);
   }
-
-  acceptScanner(code);
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    const action = event.submitter ? event.submitter.value : "add";
-    if (code.value.trim()) enqueue({ code: code.value });
-    code.value = "";
-    code.focus({ preventScroll: action !== "add" });
-    const isRepeated = draft.steps.findLast((step) => step.do || step.code)?.do === action;
-    if (action !== "add" && !isRepeated) enqueue({ do: action });
-  });
-  byId("bookings").addEventListener("click", (event) => {
-    if (!event.target.matches("button") || event.detail > 1) return;
-    reopen(bookings[event.target.value]);
-    clearForm();
-    code.focus();
-    enqueue({ isRestore: true });
-  });
-  form.addEventListener("input", (event) => {
-    if (event.target === code || !isShown) return;
-    Object.assign(draft, { fields: fieldsOf(form), lines: linesOf(form) });
-    save();
-  });
-  form.addEventListener("change", (event) => event.target !== code && enqueue({}));
-  // The next digits replace a quantity instead of being appended to it.
-  form.addEventListener("focusin", (event) => event.target.matches(".amount input") && event.target.select());
-  addEventListener("beforeunload", (event) => firstWaiting() && event.preventDefault());
-  addEventListener("pageshow", (event) => event.persisted && location.reload());
-
-  // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
-  // they are from a scan that the browser submitted before this script had loaded.
-  const given = [...form.querySelectorAll("#draft-lines [data-key=code]")].map((field) => ({ code: field.value }));
-  if (!isShown && !/[?&]key=/.test(location.search)) draft.steps.push(...given);
-  if (given.length) history.replaceState(null, "", url);
-  if (!isShown) draft.steps.unshift({ isRestore: true });
-  if (!firstWaiting()) forgetBooked(); // They may have been undone on another page.
-  // An earlier release kept the presses of Book among the steps.
-  for (const step of draft.steps.splice(0)) enqueue(step);
-  send();
 }
 
-if (byId("draft")) runScanScreen(byId("draft"));
+if (byId("draft")) new ScanScreen(byId("draft")).start();

@@ -1,92 +1,136 @@
-// A scanner types faster than a page loads. Scans are queued here and sent in order. Each has its
-// own idempotency key, and is retried until it gets a response.
+// The stocktake screen, which hands each scan to the queue of queue.js.
 "use strict";
 
-const scans = [];
+const STOCKTAKE_ID = byId("summary").dataset.id;
 
-function queue(scan) {
-  scan.set("key", `scan-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`);
-  scans.push(scan);
-  byId("scan").elements.code.focus();
-  showWaiting();
-  if (scans.length === 1) sendScans(byId("scan").getAttribute("action"));
+const isForThisStocktake = (entry) => entry.stocktake === STOCKTAKE_ID;
+
+// Returns the time in the field with the browser's UTC offset on that day, or "" for now. Without
+// the offset, the server would assume its own time zone.
+function typedTime(field) {
+  if (!field.value) return "";
+  if (field.value === field.defaultValue) return field.dataset.exact;
+  const minutes = new Date(field.value).getTimezoneOffset();
+  const offset = new Date(Math.abs(minutes) * 60000).toISOString().slice(11, 16);
+  return `${field.value}${minutes > 0 ? "-" : "+"}${offset}`;
 }
 
-function queueScans(form) {
-  const { code, total } = form.elements;
+function withTime(address, time) {
+  const url = new URL(address, location.href);
+  if (time) url.searchParams.set("at", time);
+  else url.searchParams.delete("at");
+  url.searchParams.sort();
+  return url.pathname + url.search;
+}
+
+// Shows the typed time, and puts it into every address so that a reload or a link keeps it.
+function useTypedTime(field) {
+  const time = typedTime(field);
+  const shown = byId("count-time");
+  if (time) {
+    const element = document.createElement("time");
+    element.dateTime = time.replace(/(T\d\d:\d\d)(?!:)/, "$1:00");
+    shown.replaceChildren(element);
+    showLocalTimes(shown);
+  } else {
+    shown.textContent = field.validity.badInput ? "?" : shown.dataset.now;
+  }
+  history.replaceState(null, "", withTime(location.href, time));
+  document.body.dataset.url = withTime(document.body.dataset.url, time);
+  for (const link of document.querySelectorAll("a[href*='/ui/stocktake?']")) link.href = withTime(link.href, time);
+  for (const form of document.querySelectorAll("form[action*='/ui/stocktake?']")) {
+    form.setAttribute("action", withTime(form.getAttribute("action"), time));
+  }
+  document.querySelector("#finish [name=at]").value = time;
+}
+
+// Lists a scan as refused without asking the server.
+function refuse(label, problem) {
+  queue.add({ type: "count", status: "held", madeAt: null, label, problem });
+  beep();
+}
+
+// Queues a scan or "None found", with the time that the field shows at this moment.
+function queueCount(form, address, fields, label) {
+  const timeField = form.elements.at;
+  if (timeField.validity.badInput) {
+    refuse(label, timeField.dataset.incomplete);
+    return;
+  }
+  queue.add({
+    type: "count",
+    stocktake: STOCKTAKE_ID,
+    url: withTime(address, typedTime(timeField)),
+    fields: new URLSearchParams(fields).toString(),
+    fixed: { key: newKey() },
+    label: `${form.dataset.title} · ${label}`,
+  });
+}
+
+function submitCount(form, button) {
+  const { at, code, total, confirmed } = form.elements;
+  if (button?.value === "time") {
+    useTypedTime(at);
+  } else if (button?.value === "none") {
+    queueCount(form, button.formAction, { action: "none" }, button.getAttribute("aria-label"));
+  } else if (code.value.trim()) {
+    const fields = { action: "scan", code: code.value, total: total.value };
+    if (confirmed?.checked) fields.confirmed = confirmed.value;
+    queueCount(form, form.getAttribute("action"), fields, `${total.value || 1} × ${code.value}`);
+    code.value = "";
+    total.value = "";
+  }
+  code.focus({ preventScroll: button?.value === "none" });
+}
+
+function acceptCounts(form) {
+  const { at, code, total } = form.elements;
+  // The browser's own validation would be silent, and would send the next scan to the time field.
+  form.noValidate = true;
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    queue(new URLSearchParams(new FormData(form)));
-    code.value = total.value = "";
+    submitCount(form, event.submitter);
   });
+  at.addEventListener("input", () => useTypedTime(at));
   // A scan into the total field looks like a typed number, so Enter alone never submits there.
   total.addEventListener("keydown", (event) => {
     if (event.key !== "Enter" || code.value) return;
     event.preventDefault();
-    byId("refused").prepend(byId("misplaced").content.cloneNode(true));
-    beep();
+    refuse(total.value, total.dataset.misplaced);
     total.value = "";
     code.focus();
   });
-  addEventListener("beforeunload", (event) => {
-    if (scans.length) event.preventDefault();
-  });
+  refuseScansInto(at);
   // A code that has just been assigned to an item is counted with Enter, or replaced by a scan.
   code.select();
   acceptScanner(code);
 }
 
-async function sendScans(url) {
-  while (scans.length) {
-    const { status, page, view } = await load(url, { method: "POST", body: scans[0] }, TIMEOUT_MS);
-    if (status >= 500 || !view || view === "sign_in") {
-      await pause(RETRY_MS);
-      continue;
-    }
-    const scan = scans.shift();
-    if (page.getElementById("problem")) showRejected(scan, page);
-    if (page.getElementById("last")) update(byId("last"), page.getElementById("last"));
-    showWaiting();
+// A scan into the time field is lost, and its digits may change the time. Only its speed reveals it.
+function refuseScansInto(timeField) {
+  let typedAt = -Infinity;
+  timeField.addEventListener("keydown", (event) => {
+    const endsScan = event.key === "Enter" && event.timeStamp - typedAt < SCANNER_KEY_MS;
+    if (endsScan) refuse("", timeField.dataset.misplaced);
+    typedAt = event.timeStamp;
+  });
+}
+
+// These buttons act on the lines as the server has them, so they must not overtake waiting scans.
+function disableButtonsWhileWaiting() {
+  const hasWaitingScans = queue.own("count").filter(isForThisStocktake).some(isWaiting);
+  for (const button of document.querySelectorAll(":is(#finish, #last, #review, #lines) form button")) {
+    button.disabled = hasWaitingScans;
   }
 }
 
-// The message stays on the screen, together with the link or button that resolves it.
-function showRejected(scan, page) {
-  const [problem, assign] = ["problem", "assign"].map((id) => page.getElementById(id));
-  const question = page.querySelector("#scan [name=confirmed]");
-  if (!problem.textContent.includes(scan.get("code"))) problem.prepend(`${scan.get("code")}: `);
-  if (assign) problem.append(assign);
-  if (question) {
-    const button = problem.appendChild(document.createElement("button"));
-    button.textContent = question.parentElement.textContent.trim();
-    button.addEventListener("click", () => {
-      problem.remove();
-      scan.set("confirmed", question.value);
-      queue(scan);
-    });
-  }
-  for (const element of [problem, assign]) element?.removeAttribute("id");
-  byId("refused").prepend(problem);
-  beep();
+function showLastCount(entry, { page }) {
+  const last = page.getElementById("last");
+  if (isForThisStocktake(entry) && last && byId("last")) update(byId("last"), last);
 }
 
-function showWaiting() {
-  byId("waiting").hidden = !scans.length;
-  byId("waiting").lastElementChild.textContent = scans.length;
-  for (const button of document.querySelectorAll("#finish button, #last button")) button.disabled = scans.length > 0;
-}
-
-// Without the browser's UTC offset on that day, the server would assume its own time zone.
-function addOffset({ formData }) {
-  const at = formData.get("at");
-  if (!at) return;
-  const minutes = new Date(at).getTimezoneOffset();
-  const offset = new Date(Math.abs(minutes) * 60000).toISOString().slice(11, 16);
-  formData.set("at", `${at}${minutes > 0 ? "-" : "+"}${offset}`);
-}
-
-if (byId("scan")) {
-  byId("when").addEventListener("formdata", addOffset);
-  window.hasUnsaved = () => scans.length > 0;
-  queueScans(byId("scan"));
-}
+queue.onOutcome = showLastCount;
+queue.changeListeners.push(disableButtonsWhileWaiting);
+addEventListener("liveupdate", disableButtonsWhileWaiting);
+disableButtonsWhileWaiting();
+if (byId("scan")) acceptCounts(byId("scan"));

@@ -1,0 +1,141 @@
+"""Entries from the browser's queue, which may arrive long after they were made.
+
+`static/queue.js` adds two fields to the form of a scan or a booking:
+
+- `made_at` is the cluster time of the entry in milliseconds, or "unknown".
+- `made_by` is the `Visit.owner` who made it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from datetime import datetime, timedelta
+
+from attrs import frozen
+
+from distinv.api.backend import backend_of
+from distinv.api.query_builders import PreparedQuery
+from distinv.client.client import InventoryClient
+from distinv.config import Limits
+from distinv.inventory.apply.late import GRACE_US
+from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.queries import CountsQuery
+from distinv.model import LedgerEntry, Receipt, datetime_of
+from distinv.web.idempotency import is_stored
+from distinv.web.page.language import FormError
+from distinv.web.page.visit import Visit
+
+SAME_MOMENT = timedelta(seconds=0.5)
+"""Nobody counts a shelf within this time, so a younger entry cannot have been overtaken."""
+_GRACE = timedelta(microseconds=GRACE_US)
+_CLOCK_ERROR = timedelta(seconds=5)
+"""Margin for the difference between the cluster time and the page's estimate of it."""
+AGE_MAX = timedelta(microseconds=Limits().keys_kept_us)
+"""The servers forget an idempotency key after this time, and would book a repetition again."""
+_LEDGER_ROWS = 1_000
+
+
+class Postponed(Exception):
+    """A booking would change stock that a later count has already corrected, unless it waits."""
+
+    def __init__(self, delay: timedelta) -> None:
+        self.delay = delay
+
+
+def made_at(visit: Visit) -> datetime | None:
+    """Return the time at which an entry was made, or None if the form was not queued.
+
+    Raises FormError if the entry cannot be booked safely with that time.
+    """
+    _ = visit.language
+    text = visit.form.get("made_at")
+    if not text:
+        return None
+    if not text.isdecimal() or len(text) > 15:
+        raise FormError(
+            _("The time of this entry is unknown, because the device’s clock was changed.")
+        )
+    time = datetime_of(int(text) * 1_000)
+    if visit.now() - time > AGE_MAX:
+        raise FormError(_("This entry is over a week old. Check the history before you repeat it."))
+    return time
+
+
+def has_waited(visit: Visit, time: datetime) -> bool:
+    return visit.now() - time > SAME_MOMENT
+
+
+async def dated_lines(client: InventoryClient, number: int) -> tuple[CountLineRow, ...]:
+    """Return the lines of a stocktake with their seqs and times, which a `CountLine` omits."""
+    query: PreparedQuery[tuple[CountLineRow, ...]]
+    query = PreparedQuery(CountsQuery(number), lambda answer: answer.counts[0].lines)
+    return await backend_of(client).query(query)
+
+
+@frozen
+class QueuedMovement:
+    """A booking of the scan screen, which a count of its goods may have overtaken.
+
+    Such a count already contains the movement. The servers recognize that only once the movement is
+    five minutes old, because they distrust a till's clock. A younger one would count twice.
+    """
+
+    _visit: Visit
+    _time: datetime
+    _skus: Collection[str]
+    _locations: Collection[str]
+
+    async def book(self, key: str, send: Callable[[], Awaitable[Receipt]]) -> Receipt:
+        """Call `send`, or raise Postponed if the movement would count twice."""
+        visit = self._visit
+        # This query comes first because it waits out an outage, during which the entry ages.
+        is_repetition = await is_stored(visit.client, key)
+        delay = self._time + _GRACE + _CLOCK_ERROR - visit.now()
+        if is_repetition or delay <= timedelta(0) or not has_waited(visit, self._time):
+            return await send()
+        async with visit.counting_lock:  # After an outage, all phones send their queues at once.
+            if await self._later_counts():
+                raise Postponed(delay)
+            return await send()
+
+    async def has_counted_twice(self, receipt: Receipt) -> bool:
+        """Return whether another process entered a count between `book`'s check and its command."""
+        if not SAME_MOMENT < receipt.at - self._time < _GRACE:
+            return False
+        return any(seq < receipt.seq for seq in await self._later_counts())
+
+    async def _later_counts(self) -> list[int]:
+        """Return the seqs of the counts that saw the goods after they had moved."""
+        entries = await self._entries_since()
+        seqs = []
+        for entry in entries:
+            is_count = entry.kind == "set_on_hand" and entry.reason == "count"
+            if is_count and (entry.occurred_at or entry.at) > self._time:
+                seqs.append(entry.seq)
+        # The ledger tells when a stocktake was applied, but only its lines tell when they counted.
+        applied_seqs = {entry.seq for entry in entries if entry.kind == "apply_count"}
+        async for count in self._visit.client.iter_counts():
+            is_open_here = count.state == "open" and count.location in self._locations
+            if is_open_here or count.version in applied_seqs:
+                seqs += await self._later_lines(count.id)
+        return seqs
+
+    async def _later_lines(self, number: int) -> list[int]:
+        """Return the seqs of one stocktake's lines that saw the goods after they had moved."""
+        return [
+            line.seq
+            for line in await dated_lines(self._visit.client, number)
+            if line.sku in self._skus and datetime_of(line.time_us) > self._time
+        ]
+
+    async def _entries_since(self) -> list[LedgerEntry]:
+        """Return the ledger entries that the movement's levels have received since its time."""
+        client = self._visit.client
+        page = await client.ledger(since=self._time, limit=_LEDGER_ROWS)
+        entries: list[LedgerEntry] = []
+        if page.next is None:
+            entries += [entry for entry in page if entry.sku in self._skus]
+        else:  # The cluster is busy, so a query for each SKU reads less.
+            for sku in self._skus:
+                entries += [entry async for entry in client.iter_ledger(sku=sku, since=self._time)]
+        return [entry for entry in entries if entry.location in self._locations]

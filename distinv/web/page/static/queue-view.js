@@ -1,0 +1,95 @@
+// Shows the queue of queue.js with the templates of queue.html, and starts sending it.
+"use strict";
+
+const isWaiting = (entry) => entry.status === "waiting";
+
+function showQueue() {
+  const counts = queue.own("count");
+  const waitingCounts = counts.filter(isWaiting);
+  const refusedCounts = counts.filter((entry) => entry.status === "held");
+  const foreign = queue.entries.filter((entry) => entry.owner !== OWNER && entry.status !== "booked");
+  showRows(byId("bookings"), queue.own("booking").map(bookingRow));
+  showRows(byId("refused"), refusedCounts.reverse().map(refusedCountRow));
+  showNumber(byId("waiting"), waitingCounts.length);
+  showNumber(byId("foreign"), foreign.length);
+}
+
+function showRows(list, rows) {
+  const fresh = list.cloneNode();
+  fresh.append(...rows);
+  update(list, fresh);
+}
+
+function showNumber(notice, number) {
+  notice.hidden = number === 0;
+  notice.querySelector("b").textContent = number;
+}
+
+function rowFrom(templateId, entry) {
+  const row = byId(templateId).content.firstElementChild.cloneNode(true);
+  row.dataset.key = entry.id;
+  row.querySelector("small").textContent = entry.label;
+  row.querySelector("p").textContent = entry.problem || "";
+  return row;
+}
+
+function bookingRow(entry) {
+  const hasWarning = entry.status === "booked" && entry.problem;
+  const row = rowFrom(hasWarning ? "booking-warning" : `booking-${entry.status}`, entry);
+  row.querySelector("a.undo")?.setAttribute("href", entry.link);
+  return row;
+}
+
+// A refused count offers only the remedy that applies to it.
+function refusedCountRow(entry) {
+  const row = rowFrom("count-held", entry);
+  const assign = row.querySelector("a");
+  if (entry.link) assign?.setAttribute("href", entry.link);
+  else assign?.remove();
+  const confirm = row.querySelector("[data-do=confirm]");
+  if (entry.question) confirm.textContent = entry.question.answer;
+  else confirm.remove();
+  return row;
+}
+
+// Calls `handle` with a row's entry when its control with this `data-do` is pressed.
+function onRowAction(action, handle) {
+  byId("queue").addEventListener("click", (event) => {
+    // The second click of a double click would hit the row that has moved up.
+    if (event.target.dataset.do !== action || event.detail > 1) return;
+    const { key } = event.target.closest("[data-key]").dataset;
+    handle(queue.entries.find((entry) => entry.id === key));
+  });
+}
+
+// Closing the tab discards the queue. Opening another view does not, so that needs no warning.
+function warnBeforeClosing() {
+  addEventListener("click", (event) => {
+    if (event.target.closest("a[href]") && byId("offline").hidden) noteViewChange();
+  });
+  addEventListener("submit", (event) => {
+    if (!event.defaultPrevented && byId("offline").hidden) noteViewChange();
+  });
+  addEventListener("beforeunload", (event) => {
+    const survives = isChangingView && queue.isStored;
+    if (queue.entries.some(isWaiting) && !survives) event.preventDefault();
+  });
+}
+
+function startQueue() {
+  queue.changeListeners.push(showQueue);
+  onRowAction("dismiss", (entry) => queue.remove(entry));
+  onRowAction("confirm", (entry) => queue.confirm(entry));
+  warnBeforeClosing();
+  queue.restore();
+  // The first attempt waits until the screens' scripts have registered their listeners.
+  addEventListener("DOMContentLoaded", () => queue.send());
+  addEventListener("online", () => queue.send());
+  setInterval(() => queue.send(), RETRY_MS);
+  // The Back button can restore this view with a queue that other views have changed since.
+  addEventListener("pageshow", (event) => {
+    if (event.persisted) queue.restore();
+  });
+}
+
+startQueue();

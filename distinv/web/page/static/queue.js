@@ -1,0 +1,208 @@
+// The queue of bookings and stocktake scans. A scanner types faster than a page loads, and continues
+// during an outage. The queue is kept in the tab's storage, and every view of the page sends it.
+//
+// An entry is complete when it is added, so nothing that happens on the screen later changes it:
+//
+//   type       "booking" or "count".
+//   url        The address of its form.
+//   fields     The form's fields, URL-encoded.
+//   steps      The changes to a booking's lines that the server has yet to make; see `sendStep`.
+//   fixed      The fields that no response may change, such as the kind and the location. They
+//              include the idempotency key, so a retry or a duplicated tab books nothing twice.
+//   label      Its description on the screen.
+//   owner      The person who made it. The entry waits while someone else is signed in.
+//   stamp      The moment at which it was made; see clock.js. This later becomes `madeAt`.
+//   status     "waiting", and then "booked" or "held". A held entry was refused, and stays on the
+//              screen with its `problem` until a person deals with it.
+//   notBefore  The cluster time until which the server has postponed it.
+"use strict";
+
+const SCANS_PER_REQUEST = 100;
+
+const newKey = () => `page-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
+
+// Returns URL-encoded fields in which those of the object `changes` are replaced.
+function withFields(fields, changes) {
+  const changed = new URLSearchParams(fields);
+  for (const [name, value] of Object.entries(changes)) changed.set(name, value);
+  return changed.toString();
+}
+
+// Returns the fields of the scan screen's form, without a code that is still being typed.
+function fieldsOf(form) {
+  const fields = new URLSearchParams(new FormData(form));
+  fields.delete("code");
+  return fields.toString();
+}
+
+// Submits a form. Returns the response, or null if the same request must be sent again.
+async function post(url, fields) {
+  const body = new URLSearchParams(withFields(fields, { made_by: OWNER }));
+  const response = await load(url, { method: "POST", body }, TIMEOUT_MS);
+  if (!response.view) return null; // The network failed, or a proxy answered.
+  if (response.status >= 500 || response.status === 408) return null;
+  if (response.view === "sign_in" || isForSomeoneElse(response.page)) {
+    reloadView();
+    return null;
+  }
+  return response;
+}
+
+// Asks the server to apply the first of a list's steps to its fields. A step is a scan {code}, a
+// button {do}, or neither, which only checks the fields. Consecutive scans share one request.
+async function sendStep(url, list) {
+  const codes = [];
+  for (const step of list.steps.slice(0, SCANS_PER_REQUEST)) {
+    if (!step.code) break;
+    codes.push(step.code);
+  }
+  const fields = withFields(list.fields, { code: codes.join("\n"), do: list.steps[0].do || "" });
+  return { response: await post(url, fields), stepsSent: codes.length || 1 };
+}
+
+class Queue {
+  storageKey = `queue ${document.body.dataset.root}`;
+  entries = [];
+  isSending = false;
+  isStored = true;
+  // The screens register functions here, to hear of every change and of each entry's outcome.
+  changeListeners = [];
+  onOutcome = (entry, response) => {};
+
+  restore() {
+    this.entries = JSON.parse(sessionStorage.getItem(this.storageKey)) || [];
+    if (!this.next()) this.forgetBooked(); // They may have been undone in another view.
+    this.save();
+  }
+
+  // Returns the entries of the person who is signed in.
+  own(type) {
+    return this.entries.filter((entry) => entry.owner === OWNER && entry.type === type);
+  }
+
+  // Returns the entry to send next. A postponed or held entry does not hold up the others.
+  next() {
+    return this.entries.find((entry) => {
+      const isPostponed = entry.notBefore > clock.now();
+      return entry.owner === OWNER && entry.status === "waiting" && !isPostponed;
+    });
+  }
+
+  add(details) {
+    const defaults = { id: newKey(), owner: OWNER, stamp: clock.stamp(), status: "waiting", steps: [] };
+    this.entries.push({ ...defaults, ...details });
+    this.save();
+    this.send();
+  }
+
+  remove(...entries) {
+    this.entries = this.entries.filter((entry) => !entries.includes(entry));
+    this.save();
+  }
+
+  // Removes the notices of finished bookings. A notice with a warning stays until it is dismissed.
+  forgetBooked() {
+    this.remove(...this.entries.filter((entry) => entry.status === "booked" && !entry.problem));
+  }
+
+  save() {
+    try {
+      sessionStorage.setItem(this.storageKey, JSON.stringify(this.entries));
+      this.isStored = true;
+    } catch {
+      this.isStored = false; // The storage is full after about 10,000 scans. Sending still works.
+    }
+    for (const listener of this.changeListeners) listener();
+  }
+
+  // Sends the entries in order until a request fails. A timer then calls this method again.
+  async send() {
+    if (this.isSending) return;
+    this.isSending = true;
+    try {
+      while (this.next()) {
+        const wasAnswered = await this.advance(this.next());
+        if (!wasAnswered) return;
+        this.save();
+      }
+    } finally {
+      this.isSending = false;
+    }
+  }
+
+  // Makes the next request that an entry needs, and returns whether it was answered.
+  async advance(entry) {
+    if (entry.madeAt === undefined) return this.settleTimes();
+    if (entry.steps.length) return this.completeLines(entry);
+    const response = await post(entry.url, withFields(entry.fields, { ...entry.fixed, made_at: entry.madeAt }));
+    if (!response) return false;
+    this.recordOutcome(entry, response);
+    return true;
+  }
+
+  // Turns the entries' stamps into cluster times. Returns false if that needs a connection.
+  async settleTimes() {
+    const undated = this.entries.filter((entry) => entry.madeAt === undefined);
+    if (undated.some((entry) => clock.isInDoubt(entry.stamp))) {
+      const { view } = await load(`${document.body.dataset.root}ui/scan`, {}, TIMEOUT_MS);
+      if (!view) return false;
+    }
+    for (const entry of undated) entry.madeAt = clock.timeOf(entry.stamp);
+    return true;
+  }
+
+  // Turns some of a booking's scans into lines, and returns whether the server answered.
+  async completeLines(entry) {
+    const { response, stepsSent } = await sendStep(entry.url, entry);
+    if (!response) return false;
+    const form = response.page.getElementById("draft");
+    if (form) {
+      entry.steps.splice(0, stepsSent);
+      entry.fields = withFields(fieldsOf(form), { key: entry.fixed.key });
+    }
+    if (!form || response.page.getElementById("problem")) this.hold(entry, response);
+    return true;
+  }
+
+  // Handles the response to the request that books an entry.
+  recordOutcome(entry, response) {
+    const { page, retryAfterMs } = response;
+    if (retryAfterMs) {
+      entry.notBefore = clock.now() + retryAfterMs;
+      entry.problem = page.getElementById("problem").textContent;
+    } else if (response.redirected) {
+      entry.status = "booked";
+      entry.link = page.getElementById("booked")?.dataset.link;
+      entry.problem = page.getElementById("recount")?.textContent;
+      if (entry.type === "count") this.remove(entry); // The stocktake's table shows it.
+      this.onOutcome(entry, response);
+    } else {
+      // The server replaces the key if an earlier version of the list has used it.
+      const form = page.getElementById("draft");
+      if (form) entry.fixed.key = form.elements.key.value;
+      this.hold(entry, response);
+    }
+  }
+
+  // Marks an entry as refused, and keeps the remedies that the response offers for a count.
+  hold(entry, response) {
+    const { page } = response;
+    entry.status = "held";
+    entry.problem = page.getElementById("problem")?.textContent;
+    entry.link = page.getElementById("assign")?.getAttribute("href");
+    const checkbox = page.querySelector("#scan [name=confirmed]");
+    entry.question = checkbox && { quantity: checkbox.value, answer: checkbox.parentElement.textContent.trim() };
+    beep();
+    this.onOutcome(entry, response);
+  }
+
+  // Sends a held count again with its original time, now that a person has confirmed its quantity.
+  confirm(entry) {
+    entry.fixed.confirmed = entry.question.quantity;
+    entry.status = "waiting";
+    this.save();
+    this.send();
+  }
+}
+
+const queue = new Queue();

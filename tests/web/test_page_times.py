@@ -1,0 +1,156 @@
+"""Queued entries, typed times and earlier returns, tested without a browser."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import anyio
+import pytest
+from test_page import COUNT, anyio_backend, shop  # noqa: F401
+from test_page_scanning import on_hand, submit, visit
+
+from distinv.web.page import queued, returns
+from distinv.web.page.visit import Visit
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.anyio
+
+
+async def stamp(shop):
+    """Return the time that a browser would give an entry now, and then let the entry wait."""
+    made_at = int(float((await shop.get("/ui/scan")).headers["distinv-time"]))
+    await anyio.sleep(2)
+    return made_at
+
+
+async def book(shop, made_at, kind="sale", **more):
+    settings = {"kind": kind, "location": "main", "destination": "back", "reason": "damaged"}
+    fields = {"code": "MUG", "do": "book", "key": "k", "made_at": made_at}
+    return await submit(shop, "/ui/scan", **settings, **fields, **more)
+
+
+async def count(shop, how, quantity):
+    if how == "set":
+        await shop.client.set_on_hand("MUG", quantity, reason="count", force=True)
+        return
+    stocktake = await shop.client.open_count()
+    await shop.client.record_count(stocktake, {"MUG": quantity})
+    if how == "applied":
+        await shop.client.apply_count(stocktake)
+
+
+async def test_page_reports_the_time_of_the_cluster_and_not_of_its_host(shop):
+    await anyio.sleep(20)  # Only the cluster follows the virtual clock.
+    before = await shop.client.receive({"MUG": 1})
+    made_at = await stamp(shop)
+    after = await shop.client.receive({"MUG": 1})
+    assert before.at.timestamp() < made_at / 1000 < after.at.timestamp()
+
+
+@pytest.mark.parametrize("kind", ["sale", "delivery", "move", "write-off"])
+async def test_queued_booking_has_its_own_time(shop, kind):
+    await shop.client.put_location("back")
+    made_at = await stamp(shop)
+    await book(shop, made_at, kind)
+    (entry,) = await shop.client.ledger(newest_first=True, limit=1)
+    assert round(entry.occurred_at.timestamp() * 1000) == made_at
+
+
+@pytest.mark.parametrize("how", ["set", "open", "applied"])
+@pytest.mark.parametrize(("counted", "ledger_rows"), [(4, 1000), (5, 1)])
+async def test_young_sale_is_postponed_after_a_count(shop, monkeypatch, how, counted, ledger_rows):
+    monkeypatch.setattr(queued, "_LEDGER_ROWS", ledger_rows)
+    made_at = await stamp(shop)
+    await shop.client.receive({"FLOUR": 1})
+    await count(shop, how, counted)
+    assert "Counted since" in (await book(shop, made_at)).text
+    assert await shop.client.resolve("k") is None
+
+
+async def test_sale_is_not_postponed_by_an_earlier_count_or_when_repeated(shop):
+    await count(shop, "open", 5)
+    made_at = await stamp(shop)
+    await shop.client.apply_count(1)
+    assert "Booked: −1." in (await book(shop, made_at)).text
+    await count(shop, "set", 4)
+    repeated = await book(shop, made_at)
+    assert "Booked: −1." in repeated.text
+    assert "Count them again" not in repeated.text
+
+
+async def test_count_that_slips_in_before_a_sale_is_reported(shop, monkeypatch):
+    purchase = type(shop.client).purchase
+
+    async def count_first(*arguments, **options):
+        await count(shop, "set", 4)
+        return await purchase(*arguments, **options)
+
+    monkeypatch.setattr(type(shop.client), "purchase", count_first)
+    assert "Count them again" in (await book(shop, await stamp(shop))).text
+
+
+async def test_entry_without_a_usable_time_or_author_is_refused(shop):
+    assert "clock was changed" in (await book(shop, "unknown")).text
+    assert "over a week old" in (await book(shop, 1)).text
+    assert (await book(shop, await stamp(shop), made_by="credential ann")).status == 403
+    assert await on_hand(shop) == 5
+
+
+@pytest.mark.parametrize(
+    ("older_total", "newer_total", "counted"), [("", "", 2), ("", 4, 4), (3, 4, 4), (3, "", 1)]
+)
+async def test_queued_scan_does_not_spoil_a_newer_line(shop, older_total, newer_total, counted):
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    await shop.post(COUNT, code="MUG", total=newer_total)
+    screen = await submit(shop, COUNT, code="MUG", total=older_total, made_at=made_at, key="k")
+    assert ("was counted again" in screen.text) == bool(older_total or newer_total)
+    assert (await shop.client.get_count(1)).lines[0].counted == counted
+
+
+async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):
+    monkeypatch.setattr(Visit, "has_server_before", lambda *_: True)
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    await shop.client.purchase({"MUG": 1})
+    assert (await shop.post(COUNT, code="MUG", made_at=made_at)).status == 400
+    assert (await shop.post(COUNT, code="FLOUR", total=1, made_at=made_at)).status == 303
+
+
+@pytest.mark.parametrize(
+    "fields", [{"code": "MUG"}, {"code": "MUG", "total": 3}, {"action": "none"}]
+)
+async def test_time_field_is_used_and_kept_without_javascript(shop, fields):
+    await shop.client.open_count()
+    done = await shop.post(f"{COUNT}&sku=MUG", at="2020-01-31T10:00", has_time_field=1, **fields)
+    assert "at=2020-01-31T10" in done.headers["location"]
+    assert (await shop.client.get_count(1)).lines[0].expected == 0
+    await shop.post(done.headers["location"], at="", has_time_field=1, code="MUG", total=3)
+    assert (await shop.client.get_count(1)).lines[0].expected == 5
+
+
+async def test_history_uses_both_of_its_dates(shop):
+    today = datetime.now(UTC).date()
+    earlier = today - timedelta(days=2)
+    later = today + timedelta(days=2)
+    assert "Blue mug" in await shop.text(f"/ui/history?from={earlier}&to={later}")
+    assert "Blue mug" not in await shop.text(f"/ui/history?from={later}")
+    assert "Blue mug" not in await shop.text(f"/ui/history?to={earlier}")
+
+
+async def test_return_form_shows_what_came_back_from_this_sale(shop, monkeypatch):
+    async def form():
+        return (await visit(shop, f"/ui/booking?seq={sale.seq}")).text
+
+    client = shop.client
+    sale = await client.purchase({"MUG": 4})
+    await client.reverse((await client.purchase({"MUG": 1})).seq)
+    assert "taken back" not in await form()
+    await client.reverse(sale.seq, {"MUG": 1}, restock=False, reference="refund")
+    assert "1 taken back, 3 left" in await form()
+    rest = await client.reverse(sale.seq)
+    assert "4 taken back, 0 left" in await form()
+    await client.reverse(rest.seq)
+    assert "1 taken back, 3 left" in await form()
+    monkeypatch.setattr(returns, "_SEARCH_S", 0)
+    assert "could not be looked up" in await form()
