@@ -17,7 +17,8 @@ from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Row, Table
 from distinv.files.timing.choices import DAY_END, MONTH_FIRST, USE, Choice, answers_for, check_times
 from distinv.files.timing.columns import TimeColumn, time_columns
-from distinv.files.timing.spellings import read_time
+from distinv.files.timing.lines import WrittenTimes
+from distinv.files.timing.spellings import read_time, tidied
 from distinv.inventory.protocol.history import COUNT
 from distinv.layout import IGNORE
 from distinv.model import Question
@@ -36,7 +37,7 @@ def chosen_column(table: Table) -> TimeColumn | None:
     wanted = [name for name, text in table.times.items() if Choice.of(text).use != IGNORE]
     if not wanted or table.kind == "items":
         return None
-    columns = [column for column in time_columns(table) if column.day_place is not None]
+    columns = time_columns(table, wanted)
     positions = positions_of(wanted, [column.label for column in columns])
     for name in reversed(wanted):
         if name in positions:
@@ -61,14 +62,14 @@ def dated_rows(table: Table) -> Iterator[Row]:
 
 def _settled(column: TimeColumn, choice: Choice) -> Choice:
     """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
-    spelling = column.spelling()
+    spelling = WrittenTimes(column.cells()).spelling()
     orders = [choice.order] if choice.order in spelling.orders else spelling.orders
     if len(orders) > 1:
         text = Message(
             "the dates in column {label!r:.60} may start with the day or with the month",
             label=column.label,
         )
-    elif choice.use == USE and not spelling.has_clock:
+    elif choice.use == USE and spelling.has_dates and not spelling.has_clock:
         text = Message("the dates in column {label!r:.60} have no time of day", label=column.label)
     else:
         return Choice(choice.use, orders[0])
@@ -78,12 +79,13 @@ def _settled(column: TimeColumn, choice: Choice) -> Choice:
 
 def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
     """Yield the rows with the times of their lines. An unreadable time makes its row invalid."""
-    texts = column.texts()
+    cells = column.cells()
     line = 0
     text = ""
     for row in column.table.rows():
         while line < row.line:  # A line can give no row, or several.
-            line, text = next(texts)
+            line, cell = next(cells)
+            text = tidied(cell)
         if text and not row.problem and not row.skip:
             try:
                 row.values["occurred_at"] = _instant_of(text, choice)

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Iterable
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from sys import intern
 from typing import NamedTuple
 
 from distinv.config import SECOND
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.choices import MONTH_FIRST
-from distinv.files.timing.spellings import Period, read_time
+from distinv.files.timing.spellings import (
+    CELL_CHARS_MAX,
+    Period,
+    Spelling,
+    read_time,
+    spelling_of,
+    tidied,
+)
 
 DAY_US = 86_400 * SECOND
 RECENT_US = 7 * DAY_US
 """Paperwork is usually entered within this time."""
+_MINUTES = re.compile(r"([^:+]{1,50}):(\d\d(?::\d\d)?)(?:[.,]\d+)?(.{0,20})$")
+"""Captures the text up to the hour, the minutes with any seconds, and a suffix such as PM."""
 
 
 class Doubt(NamedTuple):
@@ -24,35 +35,71 @@ class Doubt(NamedTuple):
     """Whether the figures suggest that the time is meant. If not, the import only warns."""
 
 
-class LineTimes:
-    """The times of a column, by line number. Arrays keep this small for a million lines."""
+class WrittenTimes:
+    """The cells of a column by line number, each split into a full hour and the minutes after it.
 
-    def __init__(self, texts: Iterable[tuple[int, str]], order: str) -> None:
-        self.order = order
-        self._starts_us = array("q")
-        self._ends_us = array("q")
-        period = Period(0, 0)
+    Parsing every cell would cost as much as the import itself, but a file has few distinct hours.
+    """
+
+    def __init__(self, cells: Iterable[tuple[int, str]]) -> None:
+        """`cells` has ascending line numbers. A line that it omits gets the next line's cell."""
+        self._hours: list[str] = []
+        self._minutes: list[str] = []
+        hour = ""
+        minutes = ""
         previous = ""
-        for line, text in texts:
-            if text != previous:  # Neighboring lines often share their time.
-                written = read_time(text, month_first=order == MONTH_FIRST)
-                period = Period(0, 0) if written is None else written.period()
-                previous = text
-            while len(self._starts_us) <= line:
-                self._starts_us.append(period.start_us)
-                self._ends_us.append(period.end_us)
-        self.earliest_us = min(filter(None, self._starts_us), default=0)
-        self.latest_us = max(self._starts_us, default=0)
+        for line, cell in cells:
+            if cell != previous:  # Neighboring lines often share their time.
+                previous = cell
+                found = _MINUTES.match(cell)
+                # Interning leaves two pointers per line, which is little even for a million lines.
+                hour = intern(f"{found[1]}:00{found[3]}" if found else cell[: CELL_CHARS_MAX + 1])
+                minutes = intern(found[2]) if found else ""
+            while len(self._hours) <= line:
+                self._hours.append(hour)
+                self._minutes.append(minutes)
+        self.lines_by_hour = Counter(self._hours)
+
+    def spelling(self) -> Spelling:
+        return spelling_of(map(tidied, self.lines_by_hour))
+
+    def period_of(self, line: int, hours: Mapping[str, Period]) -> Period | None:
+        """Return the time of a line, given the meaning of each hour that is readable."""
+        hour = hours.get(self._hours[line])
+        minutes = self._minutes[line]
+        if hour is None or not minutes:
+            return hour
+        minute, _, second = minutes.partition(":")
+        start_us = hour.start_us + (60 * int(minute) + int(second or 0)) * SECOND
+        return Period(start_us, start_us + (SECOND if second else 60 * SECOND))
+
+
+class LineTimes:
+    """The times of a column, read in one order of day and month."""
+
+    def __init__(self, written: WrittenTimes, order: str) -> None:
+        self.order = order
+        self._written = written
+        self._hours: dict[str, Period] = {}
+        for hour in written.lines_by_hour:
+            time = read_time(tidied(hour), month_first=order == MONTH_FIRST)
+            if time is not None:
+                self._hours[hour] = time.period()
+        starts_us = [period.start_us for period in self._hours.values()]
+        self.earliest_us = min(starts_us, default=0)
+        self.latest_us = max(starts_us, default=0)
+        """The first and the last time, rounded down to the hour."""
 
     def of(self, line: int) -> Period | None:
         """Return the time of a line, or None if it has no readable one."""
-        start_us = self._starts_us[line]
-        return Period(start_us, self._ends_us[line]) if start_us else None
+        return self._written.period_of(line, self._hours)
 
     def are_recent(self, now_us: int) -> bool:
         return now_us - self.earliest_us <= RECENT_US and self.latest_us - now_us <= DAY_US
 
     def are_mostly_after(self, time_us: int) -> bool:
-        dated = sum(map(bool, self._starts_us))
-        later = sum(start_us > time_us for start_us in self._starts_us)
-        return 2 * later > dated
+        majority = 0
+        for hour, period in self._hours.items():
+            lines = self._written.lines_by_hour[hour]
+            majority += lines if period.start_us > time_us else -lines
+        return majority > 0

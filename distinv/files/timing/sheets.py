@@ -22,8 +22,11 @@ from distinv.inventory.protocol.history import COUNT
 from distinv.model import LedgerEntry, datetime_of
 
 _PAGES_FOR_RECENT = 50
-_PAGES_FOR_OLD = 2
+_PAGES_FOR_OLD = 1
 """The ledger pages to read. Old dates are rarely those of a count, and reach back indefinitely."""
+_LIMITS_FOR_RECENT = (1, 20, 1000)
+_LIMITS_FOR_OLD = (1, 20)
+"""The sizes of the pages for one level. Often, its newest entry is the only one needed."""
 _SINGLE_LEVELS = 20
 """Up to this many levels, one query for each is cheaper than reading the whole ledger."""
 
@@ -104,12 +107,18 @@ class SheetCheck:
             return None
         levels = await self._backend.run_blocking(partial(self._levels, times, now_us))
         is_recent = times.are_recent(now_us)
-        if len(levels) <= _SINGLE_LEVELS:
-            await self._read_singly(levels)
-        elif not await self._read(levels, _PAGES_FOR_RECENT if is_recent else _PAGES_FOR_OLD):
-            self.is_incomplete |= is_recent
-            unseen = [key for key, level in levels.items() if level.on_hand is None]
-            await self._read_singly({key: levels[key] for key in unseen[:_SINGLE_LEVELS]})
+        unread = list(levels.values())
+        if len(levels) > _SINGLE_LEVELS:
+            if await self._read(levels, _PAGES_FOR_RECENT if is_recent else _PAGES_FOR_OLD):
+                unread = []
+            else:  # A sample of the levels that those pages lack may still show a change.
+                self.is_incomplete |= is_recent
+                unread = [level for level in unread if level.on_hand is None]
+        for level in unread[:_SINGLE_LEVELS]:
+            if not await self._read_level(
+                level, _LIMITS_FOR_RECENT if is_recent else _LIMITS_FOR_OLD
+            ):
+                self.is_incomplete |= is_recent
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
 
     def _levels(self, times: LineTimes, now_us: int) -> dict[Key, _Level]:
@@ -125,12 +134,22 @@ class SheetCheck:
                 levels[key].figure += row.quantity
         return levels
 
-    async def _read_singly(self, levels: dict[Key, _Level]) -> None:
-        """Read the latest entries of each level, however much else the ledger has."""
-        for (sku, location), level in levels.items():
-            query = query_builders.ledger(sku=sku, location=location, newest_first=True, limit=20)
-            for entry in await self._backend.query(query):
+    async def _read_level(self, level: _Level, limits: Iterable[int]) -> bool:
+        """Read one level's entries back to its time. Return False if these pages are too few."""
+        start = datetime_of(level.period.start_us)
+        sku, location = key_of(level.row)
+        build = partial(query_builders.ledger, sku=sku, location=location, newest_first=True)
+        cursor = None
+        for limit in limits:
+            page = await self._backend.query(build(after=cursor, limit=limit))
+            for entry in page:
                 level.add(entry)
+                if level.overwrite is not None or entry.at <= start:
+                    return True
+            cursor = page.next
+            if cursor is None:
+                return True
+        return False
 
     async def _read(self, levels: dict[Key, _Level], pages_max: int) -> bool:
         """Read the ledger back to the earliest time. Return False if that takes too many pages."""
@@ -142,6 +161,8 @@ class SheetCheck:
             for entry in page:
                 if level := levels.get((entry.sku, entry.location)):
                     level.add(entry)
+            if all(level.overwrite for level in levels.values()):
+                return True
             if page.next is None or any(entry.at <= earliest for entry in page):
                 return True
         return False

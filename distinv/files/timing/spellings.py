@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta
 from functools import lru_cache
 from typing import NamedTuple
 
 from distinv.config import SECOND
+from distinv.files.reading.cell_formats import clean, is_blank
+from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST
 
-_CELL_CHARS_MAX = 60
+CELL_CHARS_MAX = 60
 """A longer cell is prose, even if it mentions a date."""
 _CLOCK = re.compile(
     r"""(?:^|[ T]) (?P<hour>\d\d?) [:.h] (?P<minute>\d\d) (?:[:.] (?P<second>\d\d(?:[.,]\d+)?))?
@@ -90,9 +93,14 @@ def _instant_us(day: date, clock: time) -> int:
     return int(datetime.combine(day, clock).timestamp() * SECOND)
 
 
+def tidied(cell: str) -> str:
+    """Return a cell with its spaces normalized, or "" for a placeholder such as N/A."""
+    return "" if is_blank(cell) else " ".join(clean(cell).split())
+
+
 def read_time(text: str, *, month_first: bool = False) -> WrittenTime | None:
     """Read a date with an optional time of day. `month_first` settles one such as 03/02/2026."""
-    if len(text) > _CELL_CHARS_MAX:
+    if len(text) > CELL_CHARS_MAX:
         return None
     found = _CLOCK.search(text, pos=len("1.1.26"))  # A date such as 02.03.26 resembles a time.
     if found is None:
@@ -112,7 +120,7 @@ def is_time(text: str) -> bool:
 
 def is_clock(text: str) -> bool:
     """Return whether a cell is a time of day alone. Without a colon, it could be a price."""
-    if len(text) > _CELL_CHARS_MAX or ":" not in text:
+    if len(text) > CELL_CHARS_MAX or ":" not in text:
         return False
     found = _CLOCK.match(text)
     return found is not None and _clock_of(found) is not None
@@ -166,3 +174,44 @@ def _month_of(text: str) -> int:
         if text.lower().startswith(prefixes):
             return number
     return 0
+
+
+class Spelling(NamedTuple):
+    """The way in which a whole column writes its times."""
+
+    orders: list[str]
+    """The possible orders of day and month, or `[""]` if the order makes no difference."""
+    has_dates: bool
+    has_clock: bool
+
+
+def spelling_of(texts: Iterable[str]) -> Spelling:
+    """Read a column until it shows the order of day and month, and a time of day."""
+    orders = [""]
+    is_order_known = False
+    has_dates = False
+    has_clock = False
+    for text in texts:
+        day_first = read_time(text)
+        month_first = read_time(text, month_first=True)
+        written = day_first or month_first
+        if written is None:
+            continue
+        has_dates = True
+        has_clock |= written.clock is not None
+        if not is_order_known:
+            # The orders agree about a date such as 03/03, so that one proves nothing.
+            is_order_known = _shows_order(day_first, month_first)
+            if day_first != month_first:
+                readings = {DAY_FIRST: day_first, MONTH_FIRST: month_first}
+                orders = [order for order, reading in readings.items() if reading]
+        if is_order_known and has_clock:
+            break
+    return Spelling(orders, has_dates, has_clock)
+
+
+def _shows_order(day_first: WrittenTime | None, month_first: WrittenTime | None) -> bool:
+    """Return whether the two readings of a cell leave only one way to read its column."""
+    if day_first is None or month_first is None:
+        return True
+    return day_first == month_first and day_first.day.day != day_first.day.month

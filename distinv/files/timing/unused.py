@@ -24,10 +24,10 @@ from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.timing.choices import answers_for
-from distinv.files.timing.columns import TimeColumn, time_columns
+from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST, answers_for
+from distinv.files.timing.columns import TimeColumn, time_columns, time_in_title
 from distinv.files.timing.dating import choices_for, chosen_column
-from distinv.files.timing.lines import DAY_US, RECENT_US, Doubt, LineTimes
+from distinv.files.timing.lines import DAY_US, RECENT_US, Doubt, LineTimes, WrittenTimes
 from distinv.files.timing.movements import MovementCheck
 from distinv.files.timing.sheets import SheetCheck
 from distinv.layout import IGNORE
@@ -51,40 +51,66 @@ async def check_unused_times(
 ) -> None:
     """Raise AnswerNeeded, or add a note. `pending_rows` yields the rows that are to be booked."""
     columns = await backend.run_blocking(partial(_unanswered_columns, table))
-    if not columns:
+    if columns is None:
         return
 
     def undated_rows() -> Iterable[ImportRow]:
         return (row for row in pending_rows() if row.about.occurred is None)
 
     if table.wanted.subject == "stock":
-        await _check_sheet(backend, table, columns, SheetCheck(backend, undated_rows))
-    else:
+        check = SheetCheck(backend, undated_rows)
+        if columns:
+            await _check_sheet(backend, table, columns, check)
+        await _check_title(backend, table, check)
+    elif columns:
         await _check_movements(backend, table, columns, MovementCheck(backend, undated_rows))
 
 
-def _unanswered_columns(table: Table) -> list[TimeColumn]:
-    """Return the unused columns of times, unless a person has said when the lines happened."""
+def _unanswered_columns(table: Table) -> list[TimeColumn] | None:
+    """Return the unused columns of times, or None if it is settled when the lines happened."""
     if table.kind == "items" or table.options.occurred_at is not None:
-        return []
+        return None
     if chosen_column(table) is not None:
-        return []
+        return None
     if table.kind != "set" and table.heading_for("occurred_at"):
-        return []
+        return None
     columns = time_columns(table)
-    choices = choices_for(table, columns)
-    if any(choice.use == IGNORE for choice in choices.values()):
-        return []  # "As of now" is an answer about the lines, whichever column prompted it.
+    if choices_for(table, columns):
+        return None  # "As of now" is an answer about the lines, whichever column prompted it.
     used = [label for label, role in table.layout.columns.items() if role not in _UNTIMED_ROLES]
     taken = positions_of(used, [column.label for column in columns]).values()
     return [column for position, column in enumerate(columns) if position not in taken]
+
+
+async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> None:
+    """Warn of changes since a time above the headings. It may just say when a form was printed."""
+    text = time_in_title(table)
+    if not text:
+        return
+    now_us = await _ledger_end_us(backend)
+    last_line = await backend.run_blocking(
+        lambda: max((row.line for row in table.cell_rows()), default=0)
+    )
+    written = WrittenTimes([(last_line, text)])
+    readings = [LineTimes(written, order) for order in (DAY_FIRST, MONTH_FIRST)]
+    likeliest = min(readings, key=lambda times: abs(times.latest_us - now_us))
+    doubt = await check.doubt(likeliest, now_us)
+    if doubt is not None:
+        note = Message(
+            "the stock of {sku!r} has changed since the time in the title ({text!r}); if it was "
+            "counted then, the import needs that time as occurred_at",
+            sku=doubt.row.sku,
+            text=text,
+        )
+        table.notes.append(note)
+        LOGGER.warning("%s", note)
 
 
 async def _check_sheet(
     backend: Backend, table: Table, columns: list[TimeColumn], check: SheetCheck
 ) -> None:
     findings = await _findings(backend, columns, check)
-    _ask_or_warn(table, findings, may_ask=True)
+    await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=True))
     if check.is_incomplete and not any(finding.doubt for finding in findings):
         _warn(table, _unchecked(columns[0]))
 
@@ -100,7 +126,8 @@ async def _check_movements(
     if has_counts:
         findings = await _findings(backend, columns, check)
         # If another column dates all lines after the count, the goods may have moved only then.
-        _ask_or_warn(table, findings, may_ask=all(finding.doubt for finding in findings))
+        may_ask = all(finding.doubt for finding in findings)
+        await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=may_ask))
 
 
 async def _findings(
@@ -113,7 +140,7 @@ async def _findings(
     for column in columns:
         readings = await backend.run_blocking(partial(_readings, column, now_us))
         likeliest = readings[0]
-        if likeliest.latest_us > future_us and likeliest.are_mostly_after(future_us):
+        if likeliest.are_mostly_after(future_us):
             continue  # These are expiry dates or due dates.
         doubt = await check.doubt(likeliest, now_us)
         is_order_open = len(readings) > 1 and abs(likeliest.latest_us - now_us) > RECENT_US
@@ -133,11 +160,12 @@ async def _ledger_end_us(backend: Backend) -> int:
 
 def _readings(column: TimeColumn, now_us: int) -> list[LineTimes]:
     """Read a column in each possible order of day and month. The one nearest to now comes first."""
+    cells = column.cells()
     if column.day_place is None:  # A time of day alone most likely means the latest day.
         day = datetime_of(now_us).astimezone().date()
-        texts = ((line, f"{day} {text}" if text else "") for line, text in column.texts())
-        return [LineTimes(texts, "")]
-    readings = [LineTimes(column.texts(), order) for order in column.spelling().orders]
+        cells = ((line, f"{day} {cell}" if cell.strip() else "") for line, cell in cells)
+    written = WrittenTimes(cells)
+    readings = [LineTimes(written, order) for order in written.spelling().orders]
     return sorted(readings, key=lambda times: abs(times.latest_us - now_us))
 
 
@@ -151,7 +179,8 @@ def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> No
         cause = _cause(column, doubt.row)
         causes.append(cause)
         if may_ask and doubt.is_serious and _is_worth_asking(column):
-            answers = answers_for(column.label, orders, has_clock=column.spelling().has_clock)
+            has_clock = WrittenTimes(column.cells()).spelling().has_clock
+            answers = answers_for(column.label, orders, has_clock=has_clock)
             questions.append(Question("time", column.label, cause, answers))
     if questions:
         raise asking(_as_one(questions))
