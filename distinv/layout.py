@@ -85,7 +85,7 @@ class Layout:
     separator: str | None = None
     decimal: Literal[".", ","] | None = None
     prices: tuple[str, ...] = ()
-    """Headings of the columns whose numbers reveal the decimal mark if `decimal` is None."""
+    """Headings of the columns whose numbers reveal the decimal mark, or contradict `decimal`."""
     sheet: str | None = None
     heading_row: int = 1
     """Line near which the headings are expected. With 0, the columns are `column 1` and so on."""
@@ -106,6 +106,12 @@ class Layout:
     sku_format: Literal["cell", "brackets", "bar"] = "cell"
     """Form of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
     skip: tuple[SkipRule, ...] = ()
+    titles: Mapping[str, str] = field(factory=dict, hash=False)
+    """The location that a person chose when a title or a sheet's name mentioned each of these."""
+    other_sheets: tuple[str, ...] = ()
+    """The sheets of other periods that a person passed over for a `sheet` such as `Week 1`."""
+    free_text: tuple[str, ...] = ()
+    """Ignored columns, such as a town, in which the name of a location is only a coincidence."""
     decided: tuple[str, ...] = ()
     """The entries that a person gave as options. No import asks about them again."""
     guessed: Mapping[str, str | bool] = field(factory=dict, hash=False)

@@ -18,7 +18,7 @@ from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
 from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
-from distinv.files.reading.opening import above_headings, check_options, open_by_layout
+from distinv.files.reading.opening import above_headings, check_options
 from distinv.files.reading.table import ReadingOptions, Table
 from distinv.files.timing.unused import check_unused_times
 from distinv.inventory.protocol.commands import check_key
@@ -48,6 +48,8 @@ async def import_file(
     table = await backend.run_blocking(
         lambda: _opener(run.layout)(path, kind.wanted, purpose, options, existing)
     )
+    if run.in_units is not None:
+        table.layout = table.layout.with_decisions(["in_units"])
     await _check_rows_above(backend, table)
     show = run.progress or (lambda done, of: None)
     job = (OrderImport if run.kind == "orders" else BatchImport)(backend, table, kind, run)
@@ -94,15 +96,17 @@ def _check_arguments(backend: Backend, options: ReadingOptions, run: RunOptions)
 
 def _opener(layout: object) -> Callable[..., Table]:
     """Return the function that opens a file by this layout, or else by a suggested one."""
+    # These modules build large vocabularies, which only an import needs.
+    from distinv.files.rechecking.opening import open_by_layout
+    from distinv.files.suggesting.detection import open_table
+
+    if layout is None:
+        return open_table
     if isinstance(layout, Layout):  # The constructor checks nothing.
         return partial(open_by_layout, Layout.from_dict(layout.to_dict()))
     if isinstance(layout, str | os.PathLike):
         return partial(open_by_layout, Layout.load(layout))
-    if layout is not None:
-        raise InvalidRequest(f"layout must be a Layout or a path, not {layout!r:.60}")
-    from distinv.files.suggesting.detection import open_table
-
-    return open_table
+    raise InvalidRequest(f"layout must be a Layout or a path, not {layout!r:.60}")
 
 
 async def _check_rows_above(backend: Backend, table: Table) -> None:

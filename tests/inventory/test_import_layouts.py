@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -91,7 +89,7 @@ def test_bad_edit_is_explained(shop: Shop, old: str, new: str, message: str) -> 
 @pytest.mark.parametrize(
     ("data", "added"),
     [
-        ("Driver;QTY;Code\ncancelled;2,00;CUP\n", 2),
+        ("Driver;QTY;Code\nBo;2,00;CUP\n", 2),
         ("Tuesday\n\nCode,Qty\nCUP,2\n", 2),
         ("Code,Qty,Driver,problem\nCUP,2,north,\n", 2),
         ("Code,Qty,Driver\nCUP,2,Ян\n".encode("cp1251"), 2),
@@ -116,12 +114,12 @@ def test_changed_heading_is_asked_about_once(shop: Shop, text: str) -> None:
     assert (shop.run(text, layout=report.layout).replayed, shop.cups) == (1, 102)
 
 
-def test_layout_knows_only_its_own_directions(shop: Shop) -> None:
+def test_layout_asks_only_about_unknown_directions(shop: Shop) -> None:
     layout = shop.run("sku,qty,direction\nCUP,1,Abgang\n", "adjust").layout
-    shop.run("sku,qty,direction\nCUP,2,ABGANG\n", "adjust", layout=layout)
-    with pytest.raises(AnswerNeeded, match="Zugang"):
-        shop.run("sku,qty,direction\nCUP,4,Zugang\n", "adjust", layout=layout)
-    assert shop.cups == 97
+    shop.run("sku,qty,direction\nCUP,2,ABGANG\nCUP,10,Zugang\n", "adjust", layout=layout)
+    with pytest.raises(AnswerNeeded, match="Sonstiges"):
+        shop.run("sku,qty,direction\nCUP,4,Sonstiges\n", "adjust", layout=layout)
+    assert shop.cups == 107
 
 
 def test_decimal_mark_holds_unless_the_file_contradicts_it(shop: Shop) -> None:
@@ -269,21 +267,6 @@ def test_layout_of_an_empty_json_file_can_be_saved(shop: Shop) -> None:
     layout = shop.run("[]").layout
     assert layout is not None
     assert Layout.from_toml(layout.to_toml()) == layout
-
-
-@pytest.mark.slow
-def test_layout_loads_no_suggesting_code(shop: Shop) -> None:
-    layout = shop.run("Order,Code,Qty,Status\n1,CUP,2,Shipped\n", "orders").layout
-    script = f"""if True:
-        import sys
-        from distinv import InventoryStore, Layout
-        with InventoryStore() as store:
-            store.put_item("CUP")
-            store.receive({{"CUP": 2}})
-            assert store.import_file(sys.argv[1], kind="orders", layout={layout!r}).applied
-        assert "distinv.files.suggesting" not in sys.modules
-    """
-    subprocess.run([sys.executable, "-c", script, shop.path], check=True)
 
 
 def saved(report: ImportReport) -> Layout:

@@ -36,7 +36,7 @@ class Units:
         self.scaled_items = {sku: item for sku, item in items.items() if item and item.scale}
         """The items that allow decimals."""
         self.in_units = in_units
-        self.defaults_to_smallest = table.is_plain
+        self.defaults_to_smallest = table.is_plain and not table.is_unit_in_doubt
         self.of_new_items: dict[str, str] = {}
         """The unit with which to create each new item, unless it is counted in pieces."""
         self._read_in_smallest: ItemRow | None = None

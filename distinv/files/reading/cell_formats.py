@@ -188,6 +188,8 @@ class NumberFormat:
 
     def __init__(self, given: str | None) -> None:
         self.given = given
+        self.expected = ""
+        """The layout's mark. A file that contradicts it makes `1,250` ambiguous again."""
         self._quantity_marks: set[str] = set()
         self._price_marks: set[str] = set()
 
@@ -205,9 +207,20 @@ class NumberFormat:
 
     @property
     def decimal(self) -> str:
-        """The decimal separator, or empty if it is unknown."""
+        """The decimal separator, or empty if it is unknown. Quantities outweigh prices."""
+        if self.given:
+            return self.given
         marks = self._quantity_marks or self._price_marks
-        return self.given or (min(marks) if len(marks) == 1 else "")
+        if not self._quantity_marks and self.expected in marks:
+            return self.expected  # Prices with both marks do not contradict the layout.
+        if self.expected:
+            marks = marks | {self.expected}
+        return min(marks) if len(marks) == 1 else ""
+
+    @property
+    def prices_mislead(self) -> bool:
+        """Whether the prices have another decimal separator than the quantities."""
+        return bool(self.decimal and self._price_marks - {self.decimal})
 
     def read(self, text: str) -> ParsedNumber:
         """Parse a number. Raises InvalidQuantity if it is malformed, or asks if it is ambiguous."""

@@ -1,173 +1,39 @@
-"""Open a file by its layout: find its sheet and its headings, which may have moved."""
+"""The steps of opening a file that are the same with a saved layout and without one."""
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from itertools import islice, pairwise, takewhile
+from itertools import pairwise, takewhile
 from pathlib import Path
-from typing import Any
 
 from attrs import evolve
 
 from distinv._util.messages import Message
-from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.errors import InvalidRequest
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import (
     COLUMNS_MAX,
     SEPARATORS,
     CellRow,
     Rows,
-    check_separator,
     csv_rows,
 )
-from distinv.files.parsing.encodings import Content, inspect_file, is_valid
+from distinv.files.parsing.encodings import Content, is_valid
 from distinv.files.parsing.json_cells import json_rows
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
-from distinv.files.reading.columns import Columns, Wanted, ignore, labels_of, positions_of
 from distinv.files.reading.options import check_options as check_options
 from distinv.files.reading.options import overridden as overridden
-from distinv.files.reading.table import INHERITED, ReadingOptions, RowReader, Table
+from distinv.files.reading.table import ReadingOptions, Table
 from distinv.files.words import heading_of
-from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
-
-
-def open_by_layout(
-    layout: Layout,
-    path: Path,
-    wanted: Wanted,
-    purpose: str,
-    options: ReadingOptions,
-    locations: Sequence[str],
-) -> Table:
-    """Return a file as a `Table`. Raises AnswerNeeded if its headings are not the layout's.
-
-    The `options` override the layout, and `purpose` is included in the file's digest.
-    """
-    layout = overridden(layout, options, wanted.amount)
-    _check_layout(layout, wanted, purpose.partition(" ")[0])
-    options = evolve(
-        options,
-        statuses=layout.statuses,
-        repeated_lines=layout.repeated_lines,
-        unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
-        negative_stock=options.negative_stock or layout.negative_stock,
-    )
-    # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
-    is_resaved = layout.encoding and is_valid(path, "utf-8") and not is_valid(path, "ascii")
-    is_detected = layout.encoding == "utf-8" or is_resaved
-    encoding = options.encoding or (None if is_detected else layout.encoding)
-    doubt = None
-    try:
-        content = inspect_file(path, purpose, encoding)
-    except AnswerNeeded as error:  # The encoding matters only in the columns that are read.
-        if not (answers := error.questions[0].answers):
-            raise
-        doubt, content = error, inspect_file(path, purpose, answers[0].options["encoding"])
-    format: Any = format_of(path, content, options.format)
-    if format == "json" and layout.format == "csv" and not _JSON.match(content.start):
-        format = "json" if options.format else "csv"  # The layout outweighs the file's name.
-    table = Table(evolve(layout, format=format), wanted, options, locations, given_layout=layout)
-    name = "" if table.is_json else _find_headings(table, _sources(path, content, table))
-    table.columns.choose(layout.columns)
-    table.columns.mapped.update(layout.columns.values())
-    table.note_headings(RowReader(table.columns, layout))
-    finish_opening(table, path, content, name)
-    if layout.sheet and table.layout.sheet not in (layout.sheet, options.sheet):
-        table.notes.append(f"read sheet {name!r}, because there is no sheet {layout.sheet!r}")
-    if not (layout.decimal or table.is_json):
-        for at in positions_of(layout.prices, table.headings).values():
-            table.number_format.note_prices(table.column(at))
-    if doubt is not None:
-        if not all(str(row.values).isascii() for row in table.rows()):
-            raise doubt
-        table.layout = evolve(table.layout, encoding=layout.encoding)
-    return table
-
-
-def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
-    if layout.kind != kind:
-        raise InvalidRequest(
-            f"the layout is for the kind {layout.kind!r}, not {kind!r}; use another layout or kind"
-        )
-    check_separator(layout.separator)
-    columns = Columns([], wanted, mapped={*layout.columns.values()})
-    for at, (label, role) in enumerate(layout.columns.items()):
-        try:
-            columns.assign(role, at)
-        except InvalidRequest as error:
-            advice = "; a setting belongs above [columns]" if hasattr(layout, label) else ""
-            raise InvalidRequest(f"column {label!r:.60} in the layout: {error}{advice}") from None
-    if columns.by_location and wanted.amount in columns.cells:
-        raise InvalidRequest(f"a layout cannot have both {wanted.amount} and {wanted.amount}@…")
-    # Without headings, a missing reference rejects each line, as it does without a layout.
-    excused = {wanted.amount: layout.scans, "reference": not layout.heading_row}
-    missing = [role for role in columns.missing if not excused.get(role)]
-    # The layout of a JSON file without rows has at most the keys around the list.
-    outer = {IGNORE, *INHERITED} if layout.format == "json" else set()
-    if missing and columns.mapped - outer:
-        raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")
-
-
-def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
-    """Return the rows with the layout's sheet or separator, or with those that may replace it."""
-    layout = table.layout
-    options = evolve(table.options, encoding=table.options.encoding or layout.encoding)
-    sheet, separator = options.sheet or layout.sheet, options.separator or layout.separator
-    try:
-        found = candidates_of(path, content, evolve(options, sheet=sheet, separator=separator))
-    except AnswerNeeded:
-        # A sheet may be named after the day, but also after the location that it is booked at.
-        places = [table.location, *[role.partition("@")[2] for role in layout.columns.values()]]
-        if any(folded(name) in folded(layout.sheet or "") for name in places if name):
-            raise
-        return candidates_of(path, content, options)
-    return found | candidates_of(path, content, options) if content.encoding else found
-
-
-def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
-    """Find the layout's headings, and return the name of the source that has them."""
-    layout = table.layout
-    roles, depth = layout.columns, layout.heading_row + HEADING_ROWS
-    tops = [(name, row) for name, rows in sources.items() for row in islice(rows(0, 0), depth)]
-    if not tops or not layout.heading_row:
-        name = tops[0][0] if tops else ""
-        table.source = sources.get(name, table.source)
-        table.columns.headings = table.labels([*roles])
-        if not layout.heading_row and {*roles} != {*table.headings}:
-            raise InvalidRequest("without a heading row, the layout must list 'column 1' and so on")
-        return name
-    scores = [len(positions_of(roles, headings_in(row))) for _, row in tops]
-    best = [each for each, score in zip(tops, scores, strict=True) if score == max(scores)]
-    name, row = best[0]
-    if layout.format == "xlsx" and max(scores):
-        check_one_sheet([*dict(best)])
-    table.source, table.heading_line = sources[name], row.line
-    table.columns.headings = headings = headings_in(row)
-    found, labels = positions_of(roles, headings), labels_of(headings)
-    known = {"problem", *[labels[at] for at in found.values()]}
-    new = [each for at, each in enumerate(labels) if headings[at].strip() and each not in known]
-    tested = {label for rule in layout.skip for label in rule.headings}
-    questions = []
-    for label, role in roles.items():
-        if label not in found and (role != IGNORE or label in tested):
-            text = f"the layout's column {label!r:.60} is not among the headings in line {row.line}"
-            ways = [answer(f"use {each!r:.60}", columns={label: "", each: role}) for each in new]
-            ways += [] if role in table.wanted.needed else [ignore(label)]
-            if label in tested:
-                text, ways = f"{text}; correct the file, or the layout and its skip rule", []
-            questions.append(Question("missing_column", role, text, tuple(ways)))
-    if questions := questions or [*map(table.new_column, new)]:
-        raise asking(*questions)
-    return name
 
 
 def headings_in(row: CellRow) -> list[str]:
@@ -335,7 +201,7 @@ def _flattened(source: Rows, table: Table) -> Rows:
     return rows
 
 
-_JSON = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")
+JSON_START = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")
 _MARKUP = re.compile(r"\s*<(!doctype|html|table|\?xml|meta|head)", re.IGNORECASE)
 
 
@@ -369,7 +235,7 @@ def format_of(path: Path, content: Content, given: str | None) -> str:
                 path=str(path),
             )
         )
-    if path.suffix.lower() in (".json", ".jsonl", ".ndjson") or _JSON.match(start):
+    if path.suffix.lower() in (".json", ".jsonl", ".ndjson") or JSON_START.match(start):
         return "json"
     return "csv"
 

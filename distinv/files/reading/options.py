@@ -142,10 +142,14 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
 def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) -> Layout:
     """Record which entries of the layout that an import used were decided, and which guessed.
 
-    `given` is the layout that was passed to the import. If it does not tell the origin of an entry,
-    that stays unknown, because a person may have written it.
+    `given` is the layout that was passed to the import. If a person wrote it, its entries are
+    decisions. If an import saved it without their origins, these stay unknown.
     """
+    if given is not None:  # The options then hold all of its statuses, even the guessed ones.
+        options = evolve(options, statuses=None, repeated_lines=None)
     answered = _entries_given(layout, options)
+    if "in_units" in layout.decided:  # This option is not among those for reading.
+        answered.add("in_units")
     earlier = given.entries() if given else {}
     decided = []
     guessed = {}
@@ -154,7 +158,7 @@ def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) 
             decided.append(entry)
         elif given is None or earlier.get(entry) != value or given.is_guess(entry):
             guessed[entry] = value
-        elif given.is_decision(entry):
+        elif given.is_decision(entry) or given.format is None:  # Imports always save a format.
             decided.append(entry)
     return evolve(layout, decided=tuple(sorted(decided)), guessed=guessed)
 

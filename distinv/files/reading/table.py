@@ -36,7 +36,8 @@ INHERITED = ("location", "reference", "direction", "date")
 """The roles whose value around a JSON list applies to every row."""
 OUTER = "(outer)"
 """The suffix that tells a key around a JSON list from a row's key of the same name."""
-_READERS_MAX = 256
+READERS_MAX = 256
+"""Number of different sets of JSON keys whose readers are cached."""
 
 
 @define
@@ -70,6 +71,8 @@ class Table:
     digest: str = ""
     is_plain: bool = True
     """Whether every imported column has one of distinv's standard headings."""
+    is_unit_in_doubt: bool = False
+    """Whether an earlier file gave weights in kilograms, so that grams are no safe default."""
     unused: tuple[str, ...] = ()
     """Headings of the columns that the import ignores."""
     _new_keys: dict[str, None] = field(factory=dict)
@@ -80,8 +83,11 @@ class Table:
 
     def __attrs_post_init__(self) -> None:
         self.number_format = NumberFormat(self.options.decimal)
-        # A file that contradicts the layout's decimal mark makes `1,250` ambiguous again.
-        self.number_format.note(f"0{self.layout.decimal or ''}5")
+
+    @property
+    def has_handwritten_layout(self) -> bool:
+        """Whether a person wrote the whole layout. An import always saves the format too."""
+        return self.given_layout is not None and self.given_layout.format is None
 
     @property
     def kind(self) -> str:
@@ -111,6 +117,10 @@ class Table:
         return labels_of(headings) if self.layout.heading_row else numbered_labels(len(headings))
 
     def used_layout(self, in_units: bool | None) -> Layout:
+        """Return the layout to save, which tells a person's decisions from the import's guesses."""
+        return with_origins(self._completed_layout(in_units), self.options, self.given_layout)
+
+    def _completed_layout(self, in_units: bool | None) -> Layout:
         """Return the layout with everything that the options and the rows have added to it."""
         statuses = with_answers(self.words, self.options.statuses)
         returns: Any = self.options.unmatched_returns
@@ -118,7 +128,9 @@ class Table:
         decimal: Any = self.number_format.decimal or self.layout.decimal
         layout = evolve(self.layout, statuses=statuses, times=self.times, unmatched_returns=returns)
         layout = evolve(layout, decimal=decimal, in_units=in_units, negative_stock=negative_stock)
-        return with_origins(layout, self.options, self.given_layout)
+        if self.number_format.prices_mislead:  # They must not cast doubt on later files.
+            layout = evolve(layout, prices=())
+        return layout
 
     @property
     def times(self) -> dict[str, str]:
@@ -270,7 +282,7 @@ class Table:
     def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], str]]:
         """Yield each raw row with its reader, a cell for each heading, and its problem."""
         reader = RowReader(self.columns, self.layout)
-        reader_of = lru_cache(_READERS_MAX)(self._reader_of)  # Each JSON object has its own keys.
+        reader_of = lru_cache(READERS_MAX)(self._reader_of)  # Each JSON object has its own keys.
         essential = _essential_cells(self.columns)
         is_json = self.is_json
         has_stray_text = False
@@ -359,7 +371,7 @@ class Table:
         return amount if is_optional and is_blank(values.get(amount)) else ""
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Return the heading of a likelier column of SKUs. A given layout leaves no such doubt."""
+        """Return the heading of a likelier column of SKUs. Only subclasses, which guess, do so."""
         return ""
 
     def _clean(self, values: dict[str, Any]) -> None:

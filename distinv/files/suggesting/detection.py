@@ -13,10 +13,11 @@ from distinv.files.questions import asking
 from distinv.files.reading import opening
 from distinv.files.reading.columns import Wanted
 from distinv.files.reading.table import ReadingOptions, RowReader
+from distinv.files.suggesting.dated_sheets import other_periods
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.heading_row import find_heading_row
 from distinv.files.suggesting.roles_by_values import find_direction
-from distinv.files.suggesting.titles import find_mention
+from distinv.files.suggesting.titles import accept_mentions, find_mentions
 from distinv.layout import Layout
 
 
@@ -49,7 +50,11 @@ def open_table(
         table = find_heading_row(sources, table)
         sheet_or_separator = next(name for name, rows in sources.items() if rows is table.source)
         opening.finish_opening(table, path, content, sheet_or_separator)
-        _check_titles(table, sheet=sheet_or_separator if format == "xlsx" else "")
+        sheet = sheet_or_separator if format == "xlsx" else ""
+        _check_titles(table, sheet)
+        accept_mentions(table, sheet)
+        if sheet and options.sheet:
+            table.layout = evolve(table.layout, other_sheets=other_periods(path, sheet))
         if kind == "adjust" and not table.is_listed:
             find_direction(table)
     if kind == "orders":
@@ -72,7 +77,7 @@ def _check_titles(table: GuessedTable, sheet: str) -> None:
         return
     if table.is_listed or table.wanted.amount not in table.columns.cells:
         return  # An answer needs the heading of the one quantity.
-    mention = find_mention(table, sheet)
+    mention = next(find_mentions(table, sheet), None)
     if mention is None:
         return
     if not table.is_draft:

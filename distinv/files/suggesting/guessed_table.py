@@ -7,13 +7,14 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from attrs import define, evolve, field
+from attrs import Factory, define, evolve, field
 
 from distinv._util.messages import Message, term
 from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
+from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
@@ -22,7 +23,7 @@ from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.missing_columns import missing_questions
-from distinv.files.suggesting.places import mentions_place, mentions_stock
+from distinv.files.suggesting.places import means_main, mentions_place, mentions_stock, resembles
 from distinv.files.suggesting.roles_by_values import are_days, column_with_skus, date_position
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck, sample_rows
 from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
@@ -38,7 +39,7 @@ class GuessedTable(Table):
 
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
-    _evidence: Evidence = field(init=False)
+    _evidence: Evidence = field(init=False, default=Factory(Evidence, takes_self=True))
     _usable_rows: UsableRowCheck = field(init=False)
     _default_location: DefaultLocationCheck = field(init=False)
     _harmless_statuses: dict[str, list[str]] = field(factory=dict)
@@ -113,6 +114,8 @@ class GuessedTable(Table):
         for location, positions in columns.by_location.items():
             positions_by_role[f"{self.wanted.amount}@{location}"] = positions
         roles = {position: IGNORE for position, heading in enumerate(headings) if heading.strip()}
+        if isinstance(self.options.columns, Mapping):  # An answer can ignore a nameless column.
+            roles |= dict.fromkeys(positions_of(self.options.columns, headings).values(), IGNORE)
         order = list(range(len(headings)))
         for role, positions in positions_by_role.items():
             for place, position in zip(sorted(positions), positions, strict=True):
@@ -138,9 +141,9 @@ class GuessedTable(Table):
             if label not in certain and heading_of(label) != heading_of(role):
                 self.unconfirmed.setdefault(label, role)
 
-    def used_layout(self, in_units: bool | None) -> Layout:
+    def _completed_layout(self, in_units: bool | None) -> Layout:
         """Return the layout to save, with the keys around a JSON list and harmless statuses."""
-        layout = super().used_layout(in_units)
+        layout = super()._completed_layout(in_units)
         roles = dict(layout.columns)
         for key, role in self._outer.items():
             roles.setdefault(key, role)
@@ -154,7 +157,31 @@ class GuessedTable(Table):
                 roles[label] = "direction"
                 inward = [*words, EMPTY]
             statuses = dict.fromkeys(inward, "in") | statuses
-        return evolve(layout, columns=roles, statuses=statuses)
+        if self.options.decimal:  # Prices that were never compared with it must not contradict it.
+            compared = [label for label in layout.prices if self._evidence._columns.get(label)]
+            layout = evolve(layout, prices=tuple(compared))
+        free_text = [
+            label for label, role in roles.items() if role == IGNORE and self._is_free_text(label)
+        ]
+        return evolve(layout, columns=roles, statuses=statuses, free_text=tuple(free_text))
+
+    def _is_free_text(self, label: str) -> bool:
+        """Return whether a column holds words that are not locations, as towns or names do."""
+        if topic_of(label) == "place" or mentions_place(label):
+            return False
+        column = self._evidence._columns.get(label)
+        if column is None:  # Without rows, only the heading could have pointed to locations.
+            return True
+        words = [
+            value
+            for value in column.signs_by_value
+            if not is_blank(value) and number_of(value) is None
+        ]
+        for word in words:
+            is_existing = any(resembles(word, location) for location in self.locations)
+            if is_existing or means_main(word) or mentions_place(word):
+                return not column.has_few_values
+        return bool(words)
 
     def meaning_of(self, key: str) -> Meaning | None:
         """Return the built-in meaning of an order status, and keep it in the layout for later."""

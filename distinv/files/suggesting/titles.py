@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
+from distinv.files.suggesting.topics import PLACES
 from distinv.files.words import HEADING_CHARS, heading_of
 from distinv.model import MAIN, Answer, Question
 
@@ -22,6 +24,8 @@ class Mention:
     where: str
     """The place in the file, such as "line 1"."""
     names: Sequence[str]
+    is_explicit: bool
+    """Whether the text says where the stock is, as `Store: south` does, unlike `From south`."""
 
     @property
     def likeliest_first(self) -> list[str]:
@@ -43,11 +47,47 @@ def book_at(location: str, table: Table) -> Answer:
     """Return the answer that books a whole file at one location, by the role of its quantity."""
     amount = table.wanted.amount
     label = Message("book every line at {location!r}", location=location)
-    return answer(label, columns={table.heading_for(amount): f"{amount}@{location}"})
+    return answer(label, columns={quantity_label(table): f"{amount}@{location}"})
 
 
-def find_mention(table: Table, sheet: str) -> Mention | None:
-    """Return the first mention of a location other than the default one. `sheet` may be empty."""
+def quantity_label(table: Table) -> str:
+    """Return the heading of the first quantity column, with or without a location, or else ""."""
+    for positions in table.columns.by_location.values():
+        return table.columns.label(positions[0])
+    return table.heading_for(table.wanted.amount)
+
+
+def single_location(table: Table) -> str | None:
+    """Return the location at which every line is booked, or None if a title has no say in it."""
+    columns = table.columns
+    if "location" not in table.wanted.all or table.kind == "count":
+        return None  # Items have no location, and a stocktake has its own.
+    if table.is_json or table.is_listed or len(columns.by_location) > 1:
+        return None
+    for location in columns.by_location:
+        is_in_heading = _spaced(location) in _spaced(quantity_label(table))
+        return None if is_in_heading else location
+    if "location" in columns.cells:
+        return None
+    return table.location or MAIN
+
+
+def accept_mentions(table: Table, sheet: str) -> None:
+    """Record where a file with these titles is booked, so that its layout does not ask again."""
+    booked = single_location(table)
+    if booked is None:
+        return
+    titles = dict(table.layout.titles)
+    for mention in find_mentions(table, sheet, with_main=booked != MAIN):
+        titles[mention.likeliest_first[0]] = booked
+    table.layout = evolve(table.layout, titles=titles)
+
+
+def find_mentions(table: Table, sheet: str, *, with_main: bool = False) -> Iterator[Mention]:
+    """Yield the mentions of locations in the sheet's name, which may be empty, and in the titles.
+
+    The default location counts only `with_main`, and only in a title such as `Store: main`.
+    """
     texts: dict[str, str] = {Message("the sheet's name"): sheet}
     for row in table.above:
         # Two cells, `Store` and `Leeds`, say the same as `Store: Leeds`.
@@ -58,9 +98,20 @@ def find_mention(table: Table, sheet: str) -> Mention | None:
         names = _locations_in(text, table, is_sheet=text == sheet)
         # A bare number is more likely a week or a page than a numbered location.
         names = [name for name in names if any(map(str.isalpha, name))]
+        if with_main and not names and text != sheet and _states_location(text, MAIN):
+            names = [MAIN]
         if names:
-            return Mention(where, names)
-    return None
+            yield Mention(where, names, is_explicit=_states_location(text, max(names, key=len)))
+
+
+def _states_location(text: str, name: str) -> bool:
+    """Return whether a text has `Store: name`, or nothing but the name and a word like `Store`."""
+    parts = [part for part in text.split(":") if part.strip()]
+    for label, value in pairwise(parts):
+        if heading_of(label) in PLACES and _spaced(name) in _spaced(value):
+            return True
+    before, found, after = _spaced(text).partition(_spaced(name))
+    return bool(found) and PLACES.issuperset([*before.split(), *after.split()])
 
 
 def _locations_in(text: str, table: Table, *, is_sheet: bool) -> list[str]:

@@ -1,0 +1,118 @@
+"""Read a file by a saved layout, with the vocabulary and the checks of an import without one."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Sequence
+from functools import lru_cache
+from typing import Any
+
+from attrs import define, evolve, field
+
+from distinv.errors import AnswerNeeded
+from distinv.files.reading.columns import Columns
+from distinv.files.reading.corrections import SIGNED
+from distinv.files.reading.row_reader import Row, RowReader
+from distinv.files.reading.table import READERS_MAX, Table
+from distinv.files.rechecking.ignored_columns import IgnoredColumns, undecided
+from distinv.files.suggesting.headings import direction_of
+from distinv.files.suggesting.roles_by_values import column_with_skus
+from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
+from distinv.files.suggesting.statuses import MEANINGS
+from distinv.files.suggesting.topics import topic_of
+from distinv.layout import Layout, Meaning
+from distinv.model import Question
+
+
+@define
+class CheckedTable(Table):
+    """A file that is imported by a layout."""
+
+    _ignored: IgnoredColumns = field(init=False)
+    _usable_rows: UsableRowCheck = field(init=False)
+    _default_location: DefaultLocationCheck = field(init=False)
+    _has_skipped: bool = False
+    _trusts_outgoing_words: bool = False
+
+    def meaning_of(self, key: str) -> Meaning | None:
+        """Return the meaning of an order status, even if the layout's first file lacked it."""
+        meaning = super().meaning_of(key)
+        if meaning is None and self.options.guess:
+            return MEANINGS.get(key)
+        return meaning
+
+    def _direction_of(self, word: str) -> str | None:
+        """Return the direction of a word that the layout's first file happened to lack."""
+        known = direction_of(word) if self.options.guess else None
+        if known == "in" or (known and self._trusts_outgoing_words):
+            return known
+        return super()._direction_of(word)
+
+    def rows(self) -> Iterator[Row]:
+        """Yield the rows. The checks start afresh, because a file is read several times."""
+        self._ignored = IgnoredColumns(self)
+        self._usable_rows = UsableRowCheck(self, self._lack_of)
+        self._default_location = DefaultLocationCheck(self)
+        # A positive `Sale` among signed lines may be a reversal, and a delivery with the status
+        # `Shipped` is on its way in.
+        is_signed = any(word.endswith(SIGNED) for word in self.layout.statuses)
+        is_status = topic_of(self.heading_for("direction")) == "status"
+        self._trusts_outgoing_words = not is_signed and not is_status
+        return super().rows()
+
+    def _watch(
+        self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
+    ) -> None:
+        """Pass a line that has been read to the checks that `_finish` concludes."""
+        if reader.columns.unused:
+            super()._watch(row, parts, reader, cells)
+        self._usable_rows.add(row, parts)
+        self._default_location.add(row, parts, cells)
+        if row.skip:
+            self._has_skipped = True
+        elif not row.problem and self.layout.heading_row:  # Listed columns are all decided.
+            self._ignored.add(reader, cells, row.values)
+
+    def _finish(self, questions: Sequence[Question]) -> None:
+        """Raise AnswerNeeded for the doubts that are left after the last row."""
+        super()._finish([*self._ignored.questions(), *questions])
+        if not self._has_skipped:  # A layout may be meant to skip all the lines of some files.
+            self._usable_rows.check(self._columns_of_file)
+        if self._usable_rows.has_rows:
+            self._check_sections()
+        self._doubt_guessed_unit()
+
+    def _columns_of_file(self) -> Columns:
+        """Return the roles of all headings or JSON keys, with the ignored ones free to offer."""
+        columns = Columns(self.headings, self.wanted).choose(self.layout.columns)
+        return undecided(columns, self.layout, with_unknown=True)
+
+    def _check_sections(self) -> None:
+        """Ask if the lines are grouped under the names of locations."""
+        try:
+            self._default_location.check()
+        except AnswerNeeded as error:
+            # A person who wrote a layout for such files may call the default location otherwise.
+            is_existing = error.questions[0].subject in self.locations
+            if is_existing or not self.has_handwritten_layout:
+                raise
+
+    def _doubt_guessed_unit(self) -> None:
+        """Drop `in_units` if it only comes from an earlier file's fractions, and may not apply.
+
+        Under distinv's own headings, 25 means 25 g without a layout, and would now mean 25 kg.
+        """
+        if self.is_plain and self.layout.is_guess("in_units"):
+            self.layout = evolve(self.layout, in_units=None)
+            self.is_unit_in_doubt = not self.is_export
+
+    def _completed_layout(self, in_units: bool | None) -> Layout:
+        """Keep a doubtful unit in the layout until it is settled, so that later files ask too."""
+        if in_units is None and self.given_layout is not None:
+            in_units = self.given_layout.in_units
+        return super()._completed_layout(in_units)
+
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
+        """Read the whole file for a likelier column of SKUs. Return its heading, or else ""."""
+        columns_of = lru_cache(READERS_MAX)(lambda reader: undecided(reader.columns, self.layout))
+        rows = ((columns_of(reader), cells) for _, reader, cells, _ in self._lines())
+        return column_with_skus(rows, skus, least, short_ids=short_ids)

@@ -1,0 +1,156 @@
+"""Find a layout's headings in a file, and deal with the columns that are new or missing."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import islice
+
+from attrs import evolve, frozen
+
+from distinv._util.messages import Message
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.cells import Rows
+from distinv.files.questions import answer, asking
+from distinv.files.reading.columns import ignore, labels_of, positions_of
+from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
+from distinv.files.reading.table import Table
+from distinv.files.suggesting.columns import system_of
+from distinv.files.suggesting.headings import GROUPS, matches
+from distinv.files.suggesting.topics import PRICE, names_lot, topic_of
+from distinv.files.words import heading_of
+from distinv.layout import IGNORE
+from distinv.model import Question
+
+_DESCRIPTIVE_ROLES = ("name", "note")
+"""The roles whose columns can come and go without changing the stock."""
+
+
+@frozen
+class _Candidate:
+    """A row that may hold the headings."""
+
+    source: str
+    line: int
+    headings: list[str]
+    score: int
+    """Number of the layout's columns that the row names."""
+
+
+def find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
+    """Point the table at the row that best fits its layout, and return that row's source.
+
+    `sources` has the rows for each sheet or separator. Raises AnswerNeeded if the columns differ.
+    """
+    layout = table.layout
+    candidates = []
+    for name, rows in sources.items():
+        for row in islice(rows(0, 0), layout.heading_row + HEADING_ROWS):
+            if not layout.heading_row:
+                table.source = rows
+                _take_headings_from_layout(table)
+                return name
+            headings = headings_in(row)
+            score = len(positions_of(layout.columns, headings))
+            candidates.append(_Candidate(name, row.line, headings, score))
+    if not candidates:
+        _take_headings_from_layout(table)
+        return ""
+    best = max(candidates, key=lambda candidate: candidate.score)
+    if layout.format == "xlsx" and best.score:
+        equals = [candidate.source for candidate in candidates if candidate.score == best.score]
+        check_one_sheet(list(dict.fromkeys(equals)))
+    table.source = sources[best.source]
+    table.heading_line = best.line
+    table.columns.headings = best.headings
+    _compare_columns(table)
+    return best.source
+
+
+def _take_headings_from_layout(table: Table) -> None:
+    """Supply the headings for a file that is empty, or has no heading row."""
+    layout = table.layout
+    table.columns.headings = table.labels(list(layout.columns))
+    if not layout.heading_row and set(layout.columns) != set(table.headings):
+        raise InvalidRequest(
+            Message("without a heading row, the layout must list 'column 1' and so on")
+        )
+
+
+def _compare_columns(table: Table) -> None:
+    """Ask about missing and new columns, unless they evidently leave the stock alone."""
+    present = positions_of(table.layout.columns, table.headings)
+    new = []
+    for position, label in enumerate(labels_of(table.headings)):
+        is_known = position in present.values() or label == "problem"  # Rejected lines have this.
+        if not is_known and table.headings[position].strip():
+            new.append(label)
+    missing = [label for label in table.layout.columns if label not in present]
+    questions = [_ask_about_missing(label, new, table) for label in missing]
+    if any(questions):  # Their answers may account for the new columns.
+        raise asking(*filter(None, questions))
+    doubtful = [label for label in new if not _is_harmless(label, table)]
+    if doubtful:
+        raise asking(*map(table.new_column, doubtful))
+    for label in new:
+        _add_column(label, table)
+
+
+def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question | None:
+    """Return the question about a missing column, or None if the import can do without it."""
+    layout = table.layout
+    role = layout.columns[label]
+    text = Message(
+        "the layout's column {label!r:.60} is not among the headings in line {line}",
+        label=label,
+        line=table.heading_line,
+    )
+    if any(label in rule.headings for rule in layout.skip):
+        text = Message("{cause}; correct the file, or the layout and its skip rule", cause=text)
+        return Question("missing_column", role, text)
+    if role == IGNORE:
+        return None
+    if role in _DESCRIPTIVE_ROLES and layout.is_guess(f"columns.{label}") and not new:
+        return None
+    answers = [
+        answer(Message("use {label!r:.60}", label=other), columns={label: "", other: role})
+        for other in new
+    ]
+    if role not in table.wanted.needed:
+        answers.append(ignore(label))
+    return Question("missing_column", role, text, tuple(answers))
+
+
+def _is_harmless(label: str, table: Table) -> bool:
+    """Return whether a new column, such as `Price`, would change nothing without a layout."""
+    layout = table.layout
+    if table.has_handwritten_layout or not table.options.guess:
+        return False
+    if layout.scans or layout.repeated_lines == "add":
+        return False  # The column may hold the quantity, or tell the repeated lines apart.
+    if layout.grouped or system_of(table.headings):
+        return topic_of(label) == "money"  # A shop system gives other headings its own meaning.
+    roles = {*table.wanted.all, "quantity", "on_hand"}.difference(_DESCRIPTIVE_ROLES)
+    if names_lot(label) or heading_of(label) in map(heading_of, roles):
+        return False
+    if any(matches(role, label) for role in roles if role in GROUPS):
+        return False
+    return topic_of(label) in ("other", "money")
+
+
+def _add_column(label: str, table: Table) -> None:
+    """Add a harmless column to the layout as a guess, so that its values are still checked."""
+    layout = table.layout
+    role = IGNORE
+    for candidate in _DESCRIPTIVE_ROLES:
+        is_free = candidate in table.wanted.all and candidate not in layout.columns.values()
+        if is_free and matches(candidate, label):
+            role = candidate
+    if PRICE.search(label) and topic_of(label) == "money":
+        layout = evolve(layout, prices=(*layout.prices, label))
+    table.layout = evolve(
+        layout,
+        columns={**layout.columns, label: role},
+        guessed={**layout.guessed, f"columns.{label}": role},
+    )
+    if role == IGNORE:
+        table.notes.append(Message("ignored the new column {label!r:.60}", label=label))

@@ -1,0 +1,135 @@
+"""Judge the columns that a layout ignores, by the rules for an import without a layout.
+
+The origin of each `ignore` decides what follows from a doubt:
+
+- A decision is never doubted.
+- A guess raises the question that an import without a layout would raise.
+- An entry of unknown origin may be the answer to that very question, so the doubt becomes a note.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any
+
+from attrs import evolve
+
+from distinv._util.messages import Message
+from distinv.files.reading.columns import Columns, positions_of
+from distinv.files.reading.row_reader import RowReader
+from distinv.files.reading.table import READERS_MAX, Table
+from distinv.files.suggesting.columns import system_of
+from distinv.files.suggesting.evidence import Evidence
+from distinv.files.suggesting.headings import direction_of
+from distinv.files.suggesting.statuses import meaning_of
+from distinv.files.suggesting.summaries import ColumnSummary
+from distinv.files.suggesting.topics import topic_of
+from distinv.files.words import heading_of
+from distinv.layout import IGNORE, Layout
+from distinv.model import Question
+
+_SIGN_ROLES = frozenset(("direction", "subtract", "status", "cancelled", "returned_quantity"))
+"""The roles by which a layout can tell that a line moves stock the other way."""
+
+
+def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -> Columns:
+    """Return a copy of the columns in which the layout's guesses are open to doubt again.
+
+    A column that is ignored by a guess is `unused`, and a guessed role is not `mapped`.
+    `with_unknown` adds the ignored columns of unknown origin, unless their headings are harmless.
+    """
+    system = system_of(columns.headings) if layout.grouped else None
+    accounted_for = {heading_of(label) for rule in layout.skip for label in rule.headings}
+    if system is not None:
+        accounted_for.update(*system.columns.values())
+    listed = positions_of(layout.columns, columns.headings)
+    nameless = {
+        position for position, heading in enumerate(columns.headings) if not heading.strip()
+    }
+    unused = list(nameless.difference(listed.values()))
+    mapped = set()
+    for label, position in listed.items():
+        role = layout.columns[label]
+        entry = f"columns.{label}"
+        if layout.is_guess(entry):
+            is_open = role in (IGNORE, "lot")  # A `Bin` may turn out to hold locations.
+        else:
+            mapped.add(role.partition("@")[0])
+            is_unknown = role == IGNORE and not layout.is_decision(entry)
+            is_open = with_unknown and is_unknown and topic_of(label) not in ("other", "money")
+        if is_open and heading_of(label) not in accounted_for:
+            unused.append(position)
+    return evolve(
+        columns, cells=dict(columns.cells), unused=sorted(unused), mapped=mapped, system=system
+    )
+
+
+class IgnoredColumns:
+    """Watches the ignored columns during one reading of a file."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._evidence = Evidence(table)
+        self._doubting_reader = lru_cache(READERS_MAX)(_doubting_reader)
+
+    def add(self, reader: RowReader, cells: Sequence[Any], values: dict[str, Any]) -> None:
+        """Add a row: all of its `cells`, and the `values` that the import reads from them."""
+        self._evidence.add(self._doubting_reader(reader), cells, values)
+
+    def questions(self) -> list[Question]:
+        """Return the doubts that must stop the import, and add the others to the table's notes."""
+        table = self._table
+        questions = []
+        for question in self._evidence.questions():
+            if self._must_ask(question):
+                questions.append(question)
+                continue
+            note = Message("{doubt}, but the layout ignores it", doubt=question.text)
+            if note not in table.notes:
+                table.notes.append(note)
+        return questions
+
+    def _must_ask(self, question: Question) -> bool:
+        """Return whether nobody can have answered this question about a column before."""
+        layout = self._table.layout
+        offered: dict[str, str] = question.answers[0].options.get("columns", {})
+        # A question between two columns has their role as its subject, and offers the unread first.
+        heading = next(iter(offered)) if question.kind == "competing_columns" else question.subject
+        label = _label_in(layout, heading)
+        if label is not None and layout.is_guess(f"columns.{label}"):
+            is_coincidence = label in layout.free_text and offered.get(heading) == "location"
+            return not is_coincidence
+        if self._table.has_handwritten_layout:
+            return False
+        if label is None:  # Layouts without origins do not list an answer about a nameless column.
+            return any(entry.startswith("columns.") for entry in layout.guessed)
+        column = self._evidence._columns.get(heading)
+        return column is not None and _reverses_lines(column, layout.kind)
+
+
+def _doubting_reader(reader: RowReader) -> RowReader:
+    """Return a reader for the same headings, which shows `Evidence` the columns to judge."""
+    return RowReader(undecided(reader.columns, reader.layout, with_unknown=True), reader.layout)
+
+
+def _label_in(layout: Layout, heading: str) -> str | None:
+    """Return the layout's spelling of a file's heading, or None if the layout lacks it."""
+    return next(iter(positions_of(layout.columns, [heading])), None)
+
+
+def _reverses_lines(column: ColumnSummary, kind: str) -> bool:
+    """Return whether a column such as `Type` alone marks some lines as `OUT` or `Return`.
+
+    Ignoring it would book those lines with the wrong sign, which nobody can have meant.
+    """
+    if column.topic != "kind" or not _SIGN_ROLES.isdisjoint(column.columns.cells):
+        return False
+    if any(-1 in signs for signs in column.signs_by_value.values()):
+        return False  # The quantities carry their own signs.
+    if kind == "adjust":
+        directions = set(map(direction_of, column.words))
+        return "out" in directions and None not in directions
+    return kind == "orders" and any(
+        meaning_of(word) in ("return", "refund") for word in column.words
+    )

@@ -1,0 +1,250 @@
+"""Open a file by a saved layout, and detect again whatever the layout has only guessed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+from attrs import evolve
+
+from distinv._util.messages import Message, term, text_of
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.cells import Rows, check_separator
+from distinv.files.parsing.encodings import Content
+from distinv.files.questions import answer, asking
+from distinv.files.reading.columns import Columns, Wanted, ignore, positions_of
+from distinv.files.reading.opening import (
+    HEADING_ROWS,
+    JSON_START,
+    candidates_of,
+    finish_opening,
+    format_of,
+)
+from distinv.files.reading.options import ReadingOptions, overridden
+from distinv.files.reading.row_reader import RowReader
+from distinv.files.reading.table import INHERITED, Table
+from distinv.files.rechecking.checked_table import CheckedTable
+from distinv.files.rechecking.encoding import choose_decoding
+from distinv.files.rechecking.headings import find_headings
+from distinv.files.rechecking.ignored_columns import undecided
+from distinv.files.rechecking.location import check_location
+from distinv.files.rechecking.sheets import candidate_sheets
+from distinv.files.suggesting.dated_sheets import other_periods
+from distinv.files.suggesting.roles_by_values import are_scans, date_position, find_direction
+from distinv.layout import IGNORE, Layout
+from distinv.model import Question
+
+_USUAL_DECIMAL = {",": ".", ";": ","}
+"""The decimal mark of the locales in which a spreadsheet saves CSV with each separator."""
+_PRICES_SAMPLED = 1_000
+
+
+def open_by_layout(
+    layout: Layout,
+    path: Path,
+    wanted: Wanted,
+    purpose: str,
+    options: ReadingOptions,
+    locations: Sequence[str],
+) -> Table:
+    """Return a file as a `Table`. Raises AnswerNeeded if the file contradicts the layout.
+
+    The `options` override the layout. `purpose` starts with the kind of import, and is included in
+    the file's digest.
+    """
+    layout = overridden(layout, options, wanted.amount)
+    _check_layout(layout, wanted, kind=purpose.partition(" ")[0])
+    options = _with_saved_answers(options, layout)
+    decoding = choose_decoding(path, purpose, layout, options.encoding)
+    content = decoding.content
+    format = _format_of(path, content, layout, options)
+    table = CheckedTable(
+        evolve(layout, format=format), wanted, options, locations, given_layout=layout
+    )
+
+    source = "" if table.is_json else find_headings(table, _sources(path, content, table))
+    _assign_roles(table)
+    earlier_location = table.location if layout.is_guess("location") else ""
+    if earlier_location:  # This file must name its own.
+        table.layout = evolve(table.layout, location=None)
+    finish_opening(table, path, content, source)
+
+    sheet = source if format == "xlsx" else ""
+    if sheet:
+        _record_sheet(table, path, sheet, layout)
+    check_location(table, sheet, earlier_location)
+    _expect_decimal(table, layout)
+    decoding.check(table, layout)
+    return table
+
+
+def _with_saved_answers(options: ReadingOptions, layout: Layout) -> ReadingOptions:
+    """Add the layout's answers to the options, where the later stages look for them."""
+    return evolve(
+        options,
+        statuses=layout.statuses,
+        repeated_lines=layout.repeated_lines,
+        unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
+        negative_stock=options.negative_stock or layout.negative_stock,
+    )
+
+
+def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
+    """Raise InvalidRequest if no file of this kind could be read by the layout."""
+    if layout.kind != kind:
+        raise InvalidRequest(
+            Message(
+                "the layout is for the kind {saved!r}, not {kind!r}; use another layout or kind",
+                saved=layout.kind,
+                kind=kind,
+            )
+        )
+    check_separator(layout.separator)
+    columns = _columns_of(layout, wanted)
+    if columns.by_location and wanted.amount in columns.cells:
+        raise InvalidRequest(
+            Message("a layout cannot have both {role} and {role}@…", role=wanted.amount)
+        )
+    outer_roles = {IGNORE, *INHERITED} if layout.format == "json" else set()
+    if columns.mapped <= outer_roles:
+        return  # The layout of a JSON file without rows has at most the keys around the list.
+    for role in columns.missing:
+        if role == wanted.amount and layout.scans:
+            continue
+        if role == "reference" and not layout.heading_row:
+            continue  # Each line is then rejected, as it is without a layout.
+        raise InvalidRequest(
+            Message("the layout has no column for {role}; give a column that role", role=term(role))
+        )
+
+
+def _columns_of(layout: Layout, wanted: Wanted) -> Columns:
+    """Assign the layout's roles without a file, to raise InvalidRequest for an invalid one."""
+    columns = Columns([], wanted, mapped=set(layout.columns.values()))
+    for position, (label, role) in enumerate(layout.columns.items()):
+        try:
+            columns.assign(role, position)
+        except InvalidRequest as error:
+            text = Message(
+                "column {label!r:.60} in the layout: {cause}", label=label, cause=text_of(error)
+            )
+            if hasattr(layout, label):
+                text = Message("{cause}; a setting belongs above [columns]", cause=text)
+            raise InvalidRequest(text) from None
+    return columns
+
+
+def _format_of(path: Path, content: Content, layout: Layout, options: ReadingOptions) -> Any:
+    """Return the file's format. The layout outweighs the file's name, but not its content."""
+    format = format_of(path, content, options.format)
+    is_json_by_name = (
+        format == "json" and not options.format and not JSON_START.match(content.start)
+    )
+    return "csv" if is_json_by_name and layout.format == "csv" else format
+
+
+def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
+    """Return the rows for each possible sheet or separator. The layout's is first, to win a tie."""
+    if table.layout.format == "xlsx":
+        return candidate_sheets(path, table)
+    options = table.options
+    as_saved = evolve(options, separator=options.separator or table.layout.separator)
+    return candidates_of(path, content, as_saved) | candidates_of(path, content, options)
+
+
+def _assign_roles(table: Table) -> None:
+    """Give the file's columns the layout's roles, and any that only this file's values reveal."""
+    columns = table.columns.choose(table.layout.columns)
+    columns.mapped.update(table.layout.columns.values())
+    if table.layout.is_guess(f"columns.{table.heading_for('sku')}"):
+        columns.mapped.discard("sku")  # The existing items may point to another column.
+    if table.heading_line:
+        trial = _trial_table(table)
+        if table.layout.is_guess("scans"):
+            _check_scans(trial)
+        if table.options.guess:
+            _adopt_roles_by_values(table, trial)
+    table.note_headings(RowReader(columns, table.layout))
+
+
+def _trial_table(table: Table) -> Table:
+    """Return the same file with its guesses reopened, for the functions that guess."""
+    return Table(
+        table.layout,
+        table.wanted,
+        table.options,
+        table.locations,
+        source=table.source,
+        columns=undecided(table.columns, table.layout),
+        heading_line=table.heading_line,
+    )
+
+
+def _adopt_roles_by_values(table: Table, trial: Table) -> None:
+    """Read a direction or a date from a column that was uniform or empty in the first file."""
+    if table.kind == "adjust" and "direction" not in table.columns.cells:
+        find_direction(trial)
+        for found_at in trial.columns.cells.get("direction", ()):
+            _adopt(table, "direction", found_at)
+    elif table.kind == "orders":
+        first_rows = [row.cells for row in islice(table.cell_rows(), HEADING_ROWS)]
+        position = date_position(trial.columns, first_rows)
+        if position is not None:
+            _adopt(table, "date", position)
+
+
+def _adopt(table: Table, role: str, position: int) -> None:
+    """Give an ignored column a role, which the layout records as a new guess."""
+    roles = table.layout.columns
+    for label, found_at in positions_of(roles, table.headings).items():
+        if found_at == position:
+            table.columns.assign(role, found_at)
+            guessed = {**table.layout.guessed, f"columns.{label}": role}
+            table.layout = evolve(table.layout, columns={**roles, label: role}, guessed=guessed)
+
+
+def _check_scans(trial: Table) -> None:
+    """Ask if the first file looked like scans of one unit each, but this one has quantities."""
+    columns = trial.columns
+    for position in columns.unused:
+        trial.columns = evolve(columns, cells={"sku": columns.cells["sku"]}, unused=[position])
+        first_cells = [str(cell) for cell in islice(trial.column(position), 3)]
+        numbers_a_short_file = first_cells in (["1"], ["1", "2"])
+        if not numbers_a_short_file and not are_scans(trial):
+            label = columns.label(position)
+            text = Message(
+                "the layout counts each line as one unit, but column {label!r:.60} may hold "
+                "quantities",
+                label=label,
+            )
+            read = answer(Message("read it as the quantity"), columns={label: trial.wanted.amount})
+            raise asking(Question("column", label, text, (read, ignore(label))))
+    trial.columns = columns
+
+
+def _record_sheet(table: Table, path: Path, sheet: str, saved: Layout) -> None:
+    """Remember the sheets that a person passed over, or report that another sheet was read."""
+    if table.options.sheet:
+        table.layout = evolve(table.layout, other_sheets=other_periods(path, sheet))
+    elif saved.sheet and sheet != saved.sheet:
+        table.notes.append(
+            Message("read sheet {sheet!r} instead of {saved!r}", sheet=sheet, saved=saved.sheet)
+        )
+
+
+def _expect_decimal(table: Table, saved: Layout) -> None:
+    """Let the layout's decimal mark settle `1,250`, unless the file comes from another locale."""
+    separator = table.layout.separator or ""
+    knows_source = saved.separator is not None or saved.is_guess("decimal")
+    is_resaved = knows_source and separator != saved.separator
+    if is_resaved and _USUAL_DECIMAL.get(separator, saved.decimal) != saved.decimal:
+        table.layout = evolve(table.layout, decimal=None)
+    table.number_format.expected = table.layout.decimal or ""
+    if table.is_json:
+        return  # A price in JSON has a decimal point in every country.
+    # A sample is enough to contradict a known mark, and saves a pass over the file.
+    limit = _PRICES_SAMPLED if table.layout.decimal else None
+    for position in positions_of(table.layout.prices, table.headings).values():
+        table.number_format.note_prices(islice(table.column(position), limit))

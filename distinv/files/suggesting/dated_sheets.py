@@ -1,0 +1,59 @@
+"""Recognize a workbook that gains a sheet for each day, week or month."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from distinv.errors import AnswerNeeded
+from distinv.files.parsing.workbook import sheets
+from distinv.files.words import MONTHS
+
+_NUMBERED_PERIOD = re.compile(
+    r"\b(week|wk|[ck]?w|woche|semaine|semana|day|tag|month|monat|q)[\W_]*\d"
+    r"|\d[.\-_ ]\d\d|(?<!\d)20\d\d"
+)
+_MONTH_ENDING = re.compile(r"(r?uary?|ch|z|il|[eiy]|ust|t?ember|ober)?")
+
+
+def other_periods(path: Path, sheet: str) -> tuple[str, ...]:
+    """Return the sheets that may have superseded a sheet such as `Week 1`.
+
+    A sheet such as `Stock` or `Till 1` has none, because it is filled again for each import.
+    """
+    pattern = _pattern_of(sheet)
+    if not pattern:
+        return ()
+    alike = [name for name in _sheet_names(path) if name != sheet and _pattern_of(name) == pattern]
+    return tuple(alike)
+
+
+def is_later(name: str, sheet: str, in_workbook: list[str]) -> bool:
+    """Return whether `name` follows `sheet`, by its one number or else by the order of the tabs."""
+    numbers = re.findall(r"[0-9]+", name)
+    own_numbers = re.findall(r"[0-9]+", sheet)
+    if len(numbers) == len(own_numbers) == 1 and numbers != own_numbers:
+        return int(numbers[0]) > int(own_numbers[0])
+    return in_workbook.index(name) > in_workbook.index(sheet)
+
+
+def _pattern_of(sheet: str) -> list[str]:
+    """Return the words of a name with `#` for each number and month, or [] if it has no period."""
+    name = sheet.casefold()
+    words = re.findall(r"\d+|[^\W\d_]+", name)
+    if not _NUMBERED_PERIOD.search(name) and not any(map(_is_month, words)):
+        return []
+    return ["#" if word.isdigit() or _is_month(word) else word for word in words]
+
+
+def _is_month(word: str) -> bool:
+    """Return whether a word is a month, such as `mar` or `march`, but not `market`."""
+    return word in MONTHS or (word[:3] in MONTHS and bool(_MONTH_ENDING.fullmatch(word[3:])))
+
+
+def _sheet_names(path: Path) -> list[str]:
+    """List the sheets without loading any: no sheet has an empty name, so all are offered."""
+    try:
+        return list(sheets(path, "", None, guess=True))
+    except AnswerNeeded as error:
+        return [answer.options["sheet"] for answer in error.questions[0].answers]

@@ -1,0 +1,172 @@
+"""A layout obeys decisions, checks guesses, and is careful with entries of unknown origin."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from distinv import AnswerNeeded, ImportReport, InventoryStore, Layout
+from distinv.files.parsing import workbook
+
+File = str | bytes | list[str]
+"""The content of a file, or the names of a workbook's sheets."""
+
+
+class Job:
+    """Previews files one after another, each by the layout that the last one saved."""
+
+    def __init__(self, store: InventoryStore, path: Path) -> None:
+        self.store = store
+        self.path = path
+        self.layout: Any = None
+
+    def run(self, file: File, kind: Any = "receive", **options: Any) -> ImportReport:
+        """Raise AnswerNeeded for any question, even one about a single line."""
+        if isinstance(file, list):
+            pytest.importorskip("python_calamine")
+            with pytest.importorskip("xlsxwriter").Workbook(self.path) as book:
+                for sheet in map(book.add_worksheet, file):
+                    sheet.write_column(0, 0, ["SKU", "CUP"])
+                    sheet.write_column(0, 1, ["Qty", 2])
+        else:
+            self.path.write_bytes(file.encode() if isinstance(file, str) else file)
+        report = self.store.import_file(
+            self.path, kind=kind, layout=self.layout, dry_run=True, **options
+        )
+        if report.questions:
+            raise AnswerNeeded("about lines", questions=report.questions)
+        assert report.errors == ()
+        assert report.layout is not None
+        self.layout = Layout.from_toml(report.layout.to_toml())
+        return report
+
+    def forget_origins(self) -> None:
+        """Reduce the layout to the fields that release 0.4.0 saved."""
+        self.layout = evolve(
+            self.layout, guessed={}, decided=(), titles={}, other_sheets=(), free_text=()
+        )
+
+
+@pytest.fixture
+def job(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Job]:
+    monkeypatch.setattr(workbook, "_interpreter", lambda: None)  # A child process is slow.
+    with InventoryStore() as store:
+        store.put_location("north")
+        store.put_location("south")
+        store.put_item("RICE", unit="kg", scale=3)
+        store.put_item("CUP")
+        store.receive({"CUP": 100})
+        yield Job(store, tmp_path / "file")
+
+
+AT_NORTH = {"columns": {"Qty": "quantity@north"}}
+CUPS = "SKU,Qty\nCUP,1"
+PACKS = "SKU,Qty,Pack size\nCUP,1,{}".format
+PRICED = "SKU\tQty\tPrice\nRICE\t{} kg\t{}".format
+
+
+@pytest.mark.parametrize("choice", [0, -1])
+@pytest.mark.parametrize(
+    ("first", "options", "second"),
+    [
+        (PACKS(1), {}, PACKS(12)),
+        ('{"sku":"CUP","qty":1,"pack size":1}', {}, '{"sku":"CUP","qty":1,"pack size":6}'),
+        ("SKU,Qty,\nCUP,1,", {}, "SKU,Qty,\nCUP,1,north"),
+        ("SKU,Qty,Where\nCUP,1,main", {}, "SKU,Qty,Where\nCUP,1,north"),
+        (CUPS, {}, f"Store: south\n{CUPS}"),
+        (CUPS, AT_NORTH, f"Store: main\n{CUPS}"),
+        (f"north\n{CUPS}", AT_NORTH, f"North Ltd\nList for south\n{CUPS}"),
+        (["north"], {}, ["Sheet1"]),
+        (["Stock"], {}, ["Stock", "More"]),
+        (["Week 1", "Week 2"], {"sheet": "Week 2"}, ["Week 1", "Week 2", "Week 3"]),
+        (PRICED("1.5", "4.50"), {}, PRICED("1.250", "4,50")),
+        ("SKU,Qty\nRICE,1.5 kg", {}, "SKU;Qty\nRICE;1.250 kg"),
+        ("sku,quantity\nRICE,1.5", {}, "sku,quantity\nRICE,1500"),
+        ("Nr,Code\n1,CUP\n2,CUP\n3,CUP", {}, "Nr,Code\n7,CUP\n2,CUP"),
+    ],
+)
+def test_contradiction_is_asked_about_once(
+    job: Job, first: File, options: Any, second: File, choice: int
+) -> None:
+    job.run(first, **options)
+    job.run(first)
+    with pytest.raises(AnswerNeeded) as asked:
+        job.run(second)
+    answered = job.run(second, **asked.value.questions[0].answers[choice].options)
+    for _ in range(2):
+        assert job.run(second).layout == answered.layout
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize(
+    ("first", "options", "second"),
+    [
+        (PACKS(6), {"columns": {"Pack size": ""}}, PACKS(12)),
+        (CUPS, {}, "SKU,Qty,Price,Description\nCUP,1,4.50,Blue cup"),
+        (CUPS, AT_NORTH, f"Delivery from south\n{CUPS}"),
+        (f"north\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"north\n{CUPS}"),
+        (["north"], {}, ["south"]),
+        (["List 1", "List 2"], {"sheet": "List 1"}, ["List 1", "List 2", "List 3"]),
+        (["2025", "2026"], {"sheet": "2026"}, ["2025", "2026"]),
+        (PRICED("1,250", "4.50"), {"decimal": ","}, PRICED("2,250", "4.50")),
+        ("SKU,Qty\nRICE,1.5", {}, "SKU,Qty\nRICE,2"),
+    ],
+)
+def test_right_job_continues(
+    job: Job, first: File, options: Any, second: File, is_old: bool
+) -> None:
+    job.run(first, **options)
+    if is_old:
+        job.forget_origins()
+    job.run(second)
+    job.run(second)
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "second"),
+    [
+        ("adjust", "SKU,Qty,Type\nCUP,1,IN", "SKU,Qty,Type\nCUP,1,OUT"),
+        ("orders", "Order,SKU,Qty,Type\n1,CUP,1,Sale", "Order,SKU,Qty,Type\n2,CUP,1,Return"),
+        ("receive", ["Week 1"], ["Week 2", "Week 1"]),
+        ("receive", ["March"], ["March", "April"]),
+        ("receive", CUPS, f"Store: south\n{CUPS}"),
+        ("set", CUPS, "SKU,Qty\nCUP,"),
+    ],
+)
+def test_old_layout_stops_at_a_plain_contradiction(
+    job: Job, kind: str, first: File, second: File
+) -> None:
+    job.run(first, kind)
+    job.forget_origins()
+    with pytest.raises(AnswerNeeded):
+        job.run(second, kind)
+
+
+def test_handwritten_ignore_is_obeyed_with_a_note(job: Job) -> None:
+    job.layout = Layout(kind="adjust", columns={"SKU": "sku", "Qty": "quantity", "Type": "ignore"})
+    report = job.run("SKU,Qty,Type\nCUP,1,OUT", "adjust")
+    assert any("'Type'" in note for note in report.notes)
+    job.run("SKU,Qty,Type\nCUP,2,OUT", "adjust")
+
+
+def test_edited_guess_is_a_decision(job: Job) -> None:
+    job.run(["Stock"])
+    job.layout = evolve(job.layout, sheet="More")
+    job.run(["Stock", "More"])
+    assert job.layout.decisions() == {"sheet": "More"}
+
+
+def test_guessed_encoding_does_not_garble_a_later_sku(job: Job) -> None:
+    job.run("sku,on_hand\nKäse,1\n".encode("cp1252"), "set")
+    with pytest.raises(AnswerNeeded, match="cp932"):
+        job.run("sku,on_hand\nおちゃわん,1\n".encode("cp932"), "set")
+
+
+def test_status_in_a_column_of_names_is_asked_about(job: Job) -> None:
+    job.run("SKU,Qty,Driver\nCUP,1,Al")
+    with pytest.raises(AnswerNeeded, match="cancelled"):
+        job.run("SKU,Qty,Driver\nCUP,1,cancelled")
