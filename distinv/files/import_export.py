@@ -50,6 +50,7 @@ async def import_file(
     )
     if run.in_units is not None:
         table.layout = table.layout.with_decisions(["in_units"])
+    table.unsellable = [location.name for location in locations if not location.sellable]
     await _check_rows_above(backend, table)
     show = run.progress or (lambda done, of: None)
     job = (OrderImport if run.kind == "orders" else BatchImport)(backend, table, kind, run)

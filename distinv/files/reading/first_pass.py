@@ -11,6 +11,7 @@ from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.preview import Key, key_of
+from distinv.files.checking.virtual_locations import without_virtual_stock
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total, total_of
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
@@ -70,7 +71,7 @@ class FirstPass:
     def run(self) -> Iterator[None]:
         """Read the file, yielding periodically. Raises InvalidRequest if it is not a table."""
         last_line = 0
-        for row in self._rows():
+        for row in without_virtual_stock(self.table, self._rows()):
             if row.line != last_line:  # A line can have a row for each of several locations.
                 self.lines += 1
                 last_line = row.line

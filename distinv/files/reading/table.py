@@ -73,6 +73,8 @@ class Table:
     """Whether every imported column has one of distinv's standard headings."""
     is_unit_in_doubt: bool = False
     """Whether an earlier file gave weights in kilograms, so that grams are no safe default."""
+    unsellable: Sequence[str] = ()
+    """The existing locations whose stock cannot be sold."""
     unused: tuple[str, ...] = ()
     """Headings of the columns that the import ignores."""
     _new_keys: dict[str, None] = field(factory=dict)
