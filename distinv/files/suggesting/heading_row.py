@@ -7,7 +7,7 @@ The `blank` table has the user's options, but no source or columns yet.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
@@ -75,7 +75,8 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
                 errors_by_width.setdefault(_width(row), _with_line_number(error, row.line))
                 continue
             table = evolve(blank, source=source, columns=columns, heading_line=row.line)
-            candidates.append(_Candidate(name, table))
+            if not _is_unsplit(table, sources):
+                candidates.append(_Candidate(name, table))
     best = _with_most_roles(candidates) or _as_scans(candidates)
     if best is None:
         return None
@@ -86,6 +87,35 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
         raise errors_by_width[widest_error]
     _check_mapped_headings_exist(best)
     return best
+
+
+def _is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:
+    """Return whether a lone SKU column is really several columns with another separator.
+
+    Headings are matched without their punctuation, so `Code;` passes for `Code` at any separator,
+    and the line `BOLT;30` would become a SKU.
+    """
+    if table.layout.format != "csv" or len(table.headings) > 1 or "sku" not in table.columns.cells:
+        return False
+    for separator, source in sources.items():
+        if source is table.source:
+            continue
+        rows = source(table.heading_line, 1)
+        if separator in table.headings[0]:
+            if any(len(row.cells) > 1 for row in rows):
+                return True
+        elif separator in ";\t" and _all_have_quantities(rows):  # SKUs do have commas and bars.
+            return True
+    return False
+
+
+def _all_have_quantities(rows: Iterable[CellRow]) -> bool:
+    """Return whether the first rows all have a number in a second cell."""
+    first_rows = list(islice(rows, HEADING_ROWS))
+    for row in first_rows:
+        if len(row.cells) < 2 or number_of(row.cells[1]) is None:
+            return False
+    return bool(first_rows)
 
 
 def _with_most_roles(candidates: Sequence[_Candidate]) -> GuessedTable | None:
@@ -249,10 +279,13 @@ def _likelihood(rows: Sequence[CellRow], index: int, blank: Table) -> _Likelihoo
             known_headings += 1
     is_text = not _has_number(row)
     next_rows = rows[index + 1 : index + 3]
+    is_above_numbers = is_text and bool(next_rows) and all(map(_has_number, next_rows))
+    # In a row such as `Code;` directly above the data, the empty cells are headings too.
+    width = len(row.cells) if known_headings and is_above_numbers else _width(row)
     return _Likelihood(
-        is_wide=2 * _width(row) > max(map(_width, rows)),
+        is_wide=2 * width > max(map(_width, rows)),
         known_headings=known_headings,
-        is_above_numbers=is_text and bool(next_rows) and all(map(_has_number, next_rows)),
+        is_above_numbers=is_above_numbers,
         text_cells=_width(row) if is_text else 0,
     )
 

@@ -73,10 +73,13 @@ def are_days(heading: str, cells: Sequence[Any]) -> bool:
 
 def are_scans(table: Table) -> bool:
     """Return whether each line is one unit: it has a SKU and scanner metadata, but no quantity."""
-    others = table.columns.rest
-    if set(table.columns.cells) != {"sku"} or not SCANNER_HEADINGS.issuperset(others.values()):
+    if set(table.columns.cells) != {"sku"}:
         return False
-    for position, name in others.items():
+    for position, name in table.columns.rest.items():
+        if not table.headings[position] and not any(cell != "" for cell in table.column(position)):
+            continue  # Some scanners end each line with a separator.
+        if name not in SCANNER_HEADINGS:
+            return False
         if name not in _NUMBERED and _has_quantities(table.column(position)):
             return False
     return True
