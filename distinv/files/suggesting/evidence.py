@@ -2,7 +2,7 @@
 
 A column stops the import if it holds known words for a status, a direction or a location, or if
 its heading names something that changes the result. Unknown words and numbers under an unknown
-heading never do, because they differ from day to day. Such a column is merely unconfirmed.
+heading are not enough, because they differ from day to day. Such a column is merely unconfirmed.
 
 This module summarizes the rows. The `*_doubts` modules hold the rules that judge the summaries.
 """
@@ -10,12 +10,14 @@ This module summarizes the rows. The `*_doubts` modules hold the rules that judg
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Sequence
+from itertools import compress
 from typing import Any
 
 from attrs import Factory, define
 
-from distinv.files.reading.cell_formats import is_blank, is_total, number_of
+from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import is_negative
 from distinv.files.reading.table import RowReader, Table
@@ -50,6 +52,7 @@ class Evidence:
         self._table = table
         branches = set(table.locations) - {MAIN}
         self._file = FileSummary(table.kind, table.wanted, table.locations, branches)
+        self._unsellable = set(map(folded, table.unsellable))
         self._columns: dict[str, ColumnSummary] = {}
         self._chunks: dict[RowReader, _Chunk] = {}
         # An adjustment's reason is evidence too, and so is a key that a JSON object omits.
@@ -75,15 +78,25 @@ class Evidence:
         """Return a question for each column that must stop the import."""
         self._summarize_chunks()
         location_columns = []
+        balances = []
         questions = []
         for column in self._columns.values():
             if location_doubts.may_hold_stock_of_location(column, self._file):
                 location_columns.append(column)
             elif _may_matter(column) and (question := self._first_doubt(column)):
                 questions.append(question)
-        if location_columns:  # One answer settles them all.
+            elif quantity_doubts.may_be_balance(column):
+                balances.append(column)
+        # One answer settles each of these groups.
+        if balances:
+            questions.insert(0, quantity_doubts.ask_for_balance(balances))
+        if location_columns:
             questions.insert(0, location_doubts.ask_per_location(location_columns, self._file))
         return questions
+
+    def summary(self, label: str) -> ColumnSummary | None:
+        """Return the summary from which `questions` judged a column, or None if there is none."""
+        return self._columns.get(label)
 
     def status_words(self, label: str) -> list[str] | None:
         """Return the words of an ignored column that holds the status of each line, or None."""
@@ -120,15 +133,32 @@ class Evidence:
         signs = {amount: _sign_of(amount) for amount in set(amounts)}
         file.has_negatives |= -1 in signs.values()
         file.has_locations |= any("location" in values for values in chunk.values)
+        adds_sellable = []
+        if file.kind == "receive":
+            for values, amount in zip(chunk.values, amounts, strict=True):
+                adds_sellable.append(
+                    signs[amount] > 0 and self._is_sellable(values, reader.columns)
+                )
         for position in self._watched_positions(reader.columns):
             column = self._summary_of(reader, position)
             texts = [str(cells[position]) for cells in chunk.cells]
             column.rows += len(texts)
             column.locations |= file.branches.intersection(texts)
             _compare_with_amounts(column, texts, amounts, signs)
+            if column.has_few_values:
+                column.sellable_values.update(compress(texts, adds_sellable))
+            if quantity_doubts.needs_closeness(column, file):
+                _measure_closeness(column, texts, amounts)
             # A price in JSON has a decimal point in every country.
             if column.label in reader.layout.prices and not self._table.is_json:
                 self._table.number_format.note_prices([cells[position] for cells in chunk.cells])
+
+    def _is_sellable(self, values: dict[str, Any], columns: Columns) -> bool:
+        """Return False for a row that goes to a location such as a quarantine."""
+        if not self._unsellable:
+            return True
+        locations = list(columns.by_location) or [str(values.get("location", MAIN))]
+        return not self._unsellable.issuperset(map(folded, locations))
 
     def _watched_positions(self, columns: Columns) -> list[int]:
         """Return the columns to judge: the unused ones, and an adjustment's guessed texts."""
@@ -170,6 +200,14 @@ def _compare_with_amounts(
         number = number_of(text)
         if number is not None and number != (number_of(amount) or 0):
             column.differs = True
+
+
+def _measure_closeness(column: ColumnSummary, texts: Sequence[str], amounts: Sequence[str]) -> None:
+    """Compare each number with the quantity beside it. Equal pairs are parsed only once."""
+    for (text, amount), rows in Counter(zip(texts, amounts, strict=True)).items():
+        number = number_of(text)
+        if number is not None:
+            column.closeness.add(number, number_of(amount) or 0, rows)
 
 
 def _may_matter(column: ColumnSummary) -> bool:

@@ -3,21 +3,38 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from attrs import evolve
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.suggesting.headings import GROUPS, matches
-from distinv.files.suggesting.statuses import meaning_of_flag
+from distinv.files.suggesting.columns import competition
+from distinv.files.suggesting.headings import CHANGES, GROUPS, direction_of, matches
+from distinv.files.suggesting.places import mentions_stock
+from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
 from distinv.files.suggesting.topics import ARRIVED, topic_of, words_in
-from distinv.files.words import PACKS, PIECES, heading_of
+from distinv.files.words import FRACTIONAL_UNITS, PACKS, PIECES, TOTALS, heading_of
 from distinv.model import Question
 
 _PACKS = {*map(heading_of, PACKS)} - {"pair", "pairs", "paar", "set"}  # These are stocked as one.
 _PACK_SIZE = re.compile(r"\d|doz|dutz", re.I)
 _UNIT_HEADINGS = tuple(GROUPS["unit"][0])
+_MEASURES = {*map(heading_of, FRACTIONAL_UNITS | PACKS), "per", "pro", "je"}
+_SHORTFALL = re.compile("backorder|^short(age|fall)?$")
+_BALANCE = re.compile("balance|saldo|solde|avail|verfugbar|dispon")
+_FINAL = re.compile("closing|end(ing)?|final|schluss|after|nachher|new|neu(er?)?|corrected")
+"""Matches the word that makes a quantity the latest one, as in `Closing stock`."""
+_OTHER_TIME = re.compile(
+    "old|alt|last|prev|prior|orig.*|start.*|begin.*|anfangs?|ytd"
+    "|target|ziel|plan.*|forecast.*|requested|po|to|due|open|offen|outstanding|remaining"
+)
+"""Matches the word that makes a quantity a past or a future one, as in `Qty to follow`."""
+_STOCK_FIGURE = re.compile(
+    "free|frei.*|total|gesamt|short|low|alert|threshold|limit|turn.*|cover.*"
+)
+"""Matches the word for a figure that is derived from the stock or limits it, as in `Free stock`."""
 
 
 def ask_if_packs(column: ColumnSummary, file: FileSummary) -> Question | None:
@@ -87,7 +104,7 @@ def _is_second_quantity(column: ColumnSummary, file: FileSummary) -> bool:
         return column.holds_counts
     if amount in column.columns.mapped or topic_of(column.heading_for(amount)) == "count":
         return False  # Nothing outranks the user's choice, or a count.
-    if _may_read_ordered_units(column, file) and "backorder" in heading_of(column.label):
+    if _may_read_ordered_units(column, file) and _SHORTFALL.search(heading_of(column.label)):
         return any(column.numbers)
     return column.differs and _has_rival_heading(column, file)
 
@@ -104,6 +121,8 @@ def _has_rival_heading(column: ColumnSummary, file: FileSummary) -> bool:
         return False
     if matches(file.wanted.amount, column.label) or matches("quantity", column.label):
         return True
+    if _extension_makes_rival(column, file):
+        return True
     is_accepted = column.topic == "quantity" and "accept" in name
     return is_accepted and _may_read_ordered_units(column, file)
 
@@ -111,3 +130,109 @@ def _has_rival_heading(column: ColumnSummary, file: FileSummary) -> bool:
 def _may_read_ordered_units(column: ColumnSummary, file: FileSummary) -> bool:
     """Return whether a delivery's quantity has a heading that leaves open whether it arrived."""
     return file.kind == "receive" and not ARRIVED.search(column.heading_for("quantity"))
+
+
+# --- a heading that extends the quantity's ----------------------------------------------------
+
+
+def needs_closeness(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a rule compares this column with the quantity, which costs time per row."""
+    if column.is_descriptive or column.is_from_system:
+        return False
+    return bool(_extension(column, file) or _FINAL.search(heading_of(column.label)))
+
+
+def _extension(column: ColumnSummary, file: FileSummary) -> list[str]:
+    """Return the words that a heading adds to the quantity's: `free` for `Free qty` and `Qty`."""
+    used = heading_of(column.heading_for(file.wanted.amount))
+    name = heading_of(column.label)
+    if not used or not (name.startswith(used) or name.endswith(used)):
+        return []
+    used_words = words_in(column.heading_for(file.wanted.amount))
+    words = words_in(column.label)
+    if set(used_words) < set(words):
+        return [word for word in words if word not in used_words]
+    rest = name.replace(used, "", 1)  # The heading is like `Qty 2` or `Gutmenge`.
+    return [rest] if rest else []
+
+
+def _extension_makes_rival(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a column like `Qty checked` may correct `Qty`, or be a part of it."""
+    extension = _extension(column, file)
+    if not extension or column.topic not in ("", "quantity"):
+        return False
+    if any(_says_what_else(word, file) for word in extension):
+        return False
+    if _may_read_ordered_units(column, file) and ARRIVED.search(column.label):
+        return True
+    if not column.holds_counts:
+        return False
+    # The heading leaves the meaning open, so the numbers must fit.
+    is_part = file.wanted.subject != "stock" and not column.closeness.larger
+    return is_part or column.closeness.looks_like_correction
+
+
+def _says_what_else(word: str, file: FileSummary) -> bool:
+    """Return whether a word shows that a quantity is of no concern to this kind of import."""
+    if word in _MEASURES or _OTHER_TIME.fullmatch(word) or topic_of(word) == "other":
+        return True
+    if word in ("invoiced", "billed"):  # An invoice moves no goods.
+        return True
+    if file.wanted.subject == "stock":
+        return _names_movement(word) or bool(_STOCK_FIGURE.fullmatch(word))
+    if mentions_stock(word) and not matches("quantity", word):  # `Qty on hand` is no movement.
+        return True
+    if file.kind == "orders":  # A line is sold as ordered, whatever its progress or the total.
+        return meaning_of(word) == "sold" or word in ("picked", *TOTALS)
+    return False
+
+
+def _names_movement(word: str) -> bool:
+    """Return whether a word is like "in" or "received". A stock level already includes those."""
+    return word in CHANGES or bool(direction_of(word) or ARRIVED.search(word))
+
+
+# --- the balance of a stock report ------------------------------------------------------------
+
+
+def may_be_balance(column: ColumnSummary) -> bool:
+    """Return whether a column may hold today's stock, while a movement or an older one is read."""
+    used = column.heading_for("on_hand")
+    if not used or column.is_decided("on_hand") or topic_of(used) == "count":
+        return False  # Nothing outranks a choice, or a count.
+    if not column.differs or column.topic == "money":
+        return False
+    if ARRIVED.search(used):  # `Received` is the stock only in a file that has nothing better.
+        return _could_be_stock(column)
+    name = heading_of(column.label)
+    if not _FINAL.search(name):
+        return False
+    noun = _FINAL.sub("", name, count=1)
+    if matches("on_hand", noun) or matches("quantity", noun):
+        return True
+    # A bare `Closing` or a `Closing balance` may also be money, and `New` may be a flag.
+    is_bare = not noun or bool(_BALANCE.fullmatch(noun))
+    return is_bare and column.closeness.looks_like_correction
+
+
+def _could_be_stock(column: ColumnSummary) -> bool:
+    """Return whether a heading names a balance, or is unknown and so may name one."""
+    label = column.label
+    if _BALANCE.search(heading_of(label)):
+        return True
+    if mentions_stock(label) and any(map(_FINAL.fullmatch, words_in(label))):
+        return True
+    if matches("reference", label) or _MEASURES.intersection(words_in(label)):
+        return False
+    if max(column.numbers, default=0) <= 1 and not mentions_stock(label):  # This is a flag.
+        return False
+    return column.topic in ("", "quantity") and len(column.numbers) >= len(column.words)
+
+
+def ask_for_balance(candidates: Sequence[ColumnSummary]) -> Question:
+    """Ask which column holds the stock. A closing balance is offered first."""
+    # A report runs from the opening balance on the left to the closing one on the right.
+    labels = [column.label for column in reversed(candidates)]
+    labels.sort(key=lambda label: not _FINAL.search(heading_of(label)))
+    likeliest, *others = labels
+    return competition("on_hand", [likeliest, candidates[0].heading_for("on_hand"), *others])

@@ -1,8 +1,8 @@
 """Ask about an ignored column whose words may say that a line must not be booked as it stands.
 
-In a stock list, such a line is an untracked item. In a list of changes, it goes out or has not
-arrived. In a list of orders, it was not sold. A needless question stops a nightly job, so the less
-a heading sounds like a status, the clearer its words must be.
+In a stock list, such a line is an untracked item. In a list of changes, it goes out, is defective
+or has not arrived. In a list of orders, it was not sold. A needless question stops a nightly job,
+so the less a heading sounds like a status, the clearer its words must be.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ from __future__ import annotations
 import re
 
 from distinv._util.messages import Message
+from distinv.files.suggesting.defect_doubts import marks_defects
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import ARRIVED, topic_of
+from distinv.files.suggesting.topics import ARRIVED, NEGATION, topic_of
 from distinv.files.words import STOCKLESS, flag_of, heading_of
 from distinv.model import Question
 
 _UNDONE = ("cancelled", "returned", "refunded")
 _NOT_SOLD = (*_UNDONE, "skip", "return", "refund")
-_NEGATION = re.compile(r"\b(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|niet)\b", re.I)
 _PAYMENT = re.compile(r"pay|zahl|paie|pag[oa]|betaal", re.I)
 _OUTSTANDING = re.compile(r"backorder|onorder|transit|ordered|bestel|expected|erwartet|await")
 _OTHER_STATUS = re.compile(rf"{_PAYMENT.pattern}|invoic|rechn|stock|produ|sync|dat[eu]", re.I)
@@ -74,7 +74,7 @@ def _means_untracked(word: str) -> bool:
     """Return whether a value is like "service" or "do not track"."""
     if heading_of(word) in STOCKLESS:
         return True
-    return bool(_NEGATION.match(word)) and topic_of(word) == "tracking"
+    return bool(NEGATION.match(word)) and topic_of(word) == "tracking"
 
 
 # --- deliveries and adjustments ---------------------------------------------------------------
@@ -83,11 +83,12 @@ def _means_untracked(word: str) -> bool:
 def _ask_if_direction(column: ColumnSummary, file: FileSummary) -> Question | None:
     """Ask about a column that suggests that some positive quantities do not add to the stock."""
     doubt = Message("column {label!r:.60} may say which lines add to the stock", label=column.label)
+    has_defects = file.kind == "receive" and marks_defects(column)
     if column.heading_for("direction"):
-        if not _overrules_direction(column, file):
+        if not has_defects and not _overrules_direction(column, file):
             return None
         return column.ask(doubt, {"status": Message("read it as a status")})
-    if not _may_give_direction(column, file):
+    if not has_defects and not _may_give_direction(column, file):
         return None
     offers = {"direction": Message("read it as the direction")}
     # A column that is read as a text can also keep that role.
@@ -196,7 +197,7 @@ def _means_outstanding(status: str, heading: str) -> bool:
     if _OUTSTANDING.search(heading_of(status)):
         return True
     is_about_arrival = matches("status", heading) or ARRIVED.search(status)
-    if is_about_arrival and _NEGATION.search(status):
+    if is_about_arrival and NEGATION.search(status):
         return True
     return _is_open(status) and not _PAYMENT.search(heading)  # Unpaid goods may have arrived.
 
@@ -293,7 +294,7 @@ def _has_reversals(column: ColumnSummary) -> bool:
 
 def _is_reversal(value: str) -> bool:
     """Return whether a value is like "returned" or "damaged", and no denial or whole sentence."""
-    return topic_of(value) == "reversal" and len(value.split()) < 4 and not _NEGATION.match(value)
+    return topic_of(value) == "reversal" and len(value.split()) < 4 and not NEGATION.match(value)
 
 
 def _is_open(word: str) -> bool:

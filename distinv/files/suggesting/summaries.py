@@ -16,6 +16,8 @@ from distinv.model import Question
 VALUES_MAX = 40
 """Number of different values above which a column holds free text or numbers."""
 _EXAMPLES_SHOWN = 4
+_VERY_FEW_ROWS = 4
+_FEW_ROWS = 20
 
 
 @define
@@ -41,6 +43,39 @@ class FileSummary:
 
 
 @define
+class Closeness:
+    """Counts how a column's numbers compare with the quantities beside them."""
+
+    rows: int = 0
+    equal: int = 0
+    near: int = 0
+    """Rows where one is at most twice the other. This includes the equal ones."""
+    larger: int = 0
+
+    def add(self, number: float, quantity: float, rows: int) -> None:
+        if number == quantity == 0:  # Any two columns agree about an item that is not in use.
+            return
+        self.rows += rows
+        if number == quantity:
+            self.equal += rows
+        if abs(quantity) / 2 <= abs(number) <= abs(quantity) * 2:
+            self.near += rows
+        if abs(number) > abs(quantity):
+            self.larger += rows
+
+    @property
+    def looks_like_correction(self) -> bool:
+        """Whether most numbers are near the quantity. A few rows may all be corrected, but the
+        longer the file, the more of them must be unchanged.
+        """
+        if self.rows > _VERY_FEW_ROWS and not self.equal:
+            return False
+        if self.rows > _FEW_ROWS and 3 * self.equal < self.rows:
+            return False
+        return 2 * self.near > self.rows
+
+
+@define
 class ColumnSummary:
     """A summary of one column, which does not depend on the order of the rows."""
 
@@ -55,6 +90,10 @@ class ColumnSummary:
     rows: int = 0
     differs: bool = False
     """Whether a number differs from the quantity beside it."""
+    sellable_values: set[str] = Factory(set)
+    """In a delivery, the first different values on lines that add sellable stock."""
+    closeness: Closeness = Factory(Closeness)
+    """This is filled only if the column may be a quantity."""
 
     @property
     def has_few_values(self) -> bool:

@@ -54,7 +54,7 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
         "reversal",
         """cancel storn annul anul void refund retour retur ruckgabe ruckgeg zuruck erstatt
         gutschrift rembours reembols rimbors devol devuelt reso_ resi_ rendu zwrot reject refus
-        damag defect defekt broken beschadig bruch missing fehlmenge restocked rucksend""",
+        damag defect defekt faulty_ broken beschadig bruch missing fehlmenge restocked rucksend""",
     ),
     ("status", "status statut state_ etat estado stato zustand stage fulfil outcome result"),
     (
@@ -133,6 +133,7 @@ PRICE = re.compile(
 """Matches the heading of a price. The values of shelves, versions and dates can look the same."""
 ARRIVED = re.compile(r"receiv|deliver|ship|liefer|livr|accept|arriv", re.I)
 """Matches a heading or a status that speaks of goods that came, as opposed to those ordered."""
+NEGATION = re.compile(r"\b(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|niet)\b", re.I)
 _LOT_DETAIL = re.compile(r"receiv|eingang|expir|bestbefore|^(rack|aisle|zone|fach|id|line|pos|no)$")
 _WORD = re.compile(r"[^\W\d_]+")
 _CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")

@@ -1,0 +1,187 @@
+"""Files whose obvious reading gives the wrong stock, and similar files that must not stop."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from distinv import AnswerNeeded, ImportReport, InventoryStore
+
+
+class Shop:
+    def __init__(self, store: InventoryStore, path: Path) -> None:
+        self.store = store
+        self.path = path
+
+    def load(self, kind: Any, text: str, **options: Any) -> ImportReport:
+        """Import a table whose rows are separated by ` / `."""
+        self.path.write_text(text.replace(" / ", "\n") + "\n", "utf-8")
+        return self.store.import_file(self.path, kind=kind, create=True, **options)
+
+    def first_answer(self, kind: str, text: str) -> dict[str, Any]:
+        with pytest.raises(AnswerNeeded) as raised:
+            self.load(kind, text)
+        (question,) = raised.value.questions
+        return dict(question.answers[0].options)
+
+    @property
+    def stock(self) -> dict[str, int]:
+        return {
+            f"{level.sku}@{level.location}".removesuffix("@main"): level.on_hand
+            for level in self.store.iter_levels()
+            if level.on_hand
+        }
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with InventoryStore() as store:
+        store.put_item("CUP")
+        store.put_item("JUG")
+        yield Shop(store, tmp_path / "file.csv")
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("set", "SKU,Opening balance,Received,Issued,Closing balance / CUP,50,10,30,30"),
+        ("set", "SKU,Endbestand,Anfangsbestand,Geliefert / CUP,30,20,10"),
+        ("set", "SKU,Alku,Delivered,Loppu / CUP,20,10,30"),
+        ("set", "SKU,Qty shipped,Available / CUP,2,30"),
+        ("set", "SKU,Stock,Stock after / CUP,2,30"),
+        ("set", "SKU,Stock,In,Out,Closing / CUP,25,10,5,30"),
+        ("set", "SKU,Stock,Stock checked / CUP,32,30"),
+        ("receive", "SKU,Menge,Menge geliefert / CUP,3,30"),
+        ("receive", "SKU,Menge,Gutmenge / CUP,100,30"),
+        ("receive", "SKU,Qty,Qty 2 / CUP,28,30"),
+        ("set", "Code; / CUP;30"),
+        ("set", "Code, / CUP,30"),
+        ("set", "|Code / 30|CUP"),
+        ("receive", "Code\t# / CUP\t30"),
+    ],
+)
+def test_import_asks_and_offers_the_true_quantity_first(shop: Shop, kind: str, text: str) -> None:
+    assert shop.load(kind, text, **shop.first_answer(kind, text)).errors == ()
+    assert shop.stock == {"CUP": 30}
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("set", "SKU,Received,PO,Price,Cartons,Paid / CUP,30,4711,25,3,1"),
+        ("set", "SKU,Stock,Stock target,Stock value,Stock in,Stock turn / CUP,30,40,45,20,4"),
+        ("set", "SKU,Stock,Free stock,Stock lanes / CUP,30,28,2"),
+        ("set", "SKU,Qty,Closing balance / CUP,30,450"),
+        ("receive", "SKU,Received,Closing balance / CUP,30,40"),
+        ("receive", "SKU,Qty,Qty ordered,Qty on hand,Qty (kg),Qty 2 / CUP,30,40,35,20,30"),
+        ("receive", "SKU,Qty,Colour,Teil,Fragile / CUP,30,broken white,Broken heart mug,yes"),
+        ("receive", "SKU,Qty,QC / CUP,10,undamaged / CUP,20,not damaged / JUG,0,damaged"),
+        ("receive", "SKU,Qty,Condition,Quality / CUP,10,good,A / CUP,20,used,B"),
+    ],
+)
+def test_harmless_column_beside_the_quantity_is_ignored(shop: Shop, kind: str, text: str) -> None:
+    shop.load(kind, text)
+    assert shop.stock == {"CUP": 30}
+
+
+@pytest.mark.parametrize(
+    ("text", "sku"),
+    [("Code; / CUP; / CUP;", "CUP"), ("Code; / CUP / CUP", "CUP"), ("Code / M|6 / M|6", "M|6")],
+)
+def test_scans_with_a_stray_separator_are_counted(shop: Shop, text: str, sku: str) -> None:
+    shop.load("set", text)
+    assert shop.stock == {sku: 2}
+
+
+def test_import_asks_about_a_shortfall(shop: Shop) -> None:
+    with pytest.raises(AnswerNeeded, match="subtract it"):
+        shop.load("receive", "SKU,Qty,Short / CUP,30,2")
+
+
+def test_numbers_that_are_near_the_stock_but_never_equal_are_ignored(shop: Shop) -> None:
+    rows = [f"CUP-{number},10,{number}" for number in range(11, 17)]
+    assert shop.load("set", " / ".join(["SKU,Stock,Stock lanes", *rows])).applied == 6
+
+
+def test_quantities_under_a_lone_heading_do_not_become_skus(shop: Shop) -> None:
+    assert shop.load("set", "Code / CUP;30").errors
+    assert shop.stock == {}
+
+
+@pytest.mark.parametrize(
+    ("heading", "good", "bad"),
+    [
+        ("Quality", "fine", "defective"),
+        ("Condition", "new", "water damage"),
+        ("Befund", "einwandfrei", "beschädigt"),
+        ("Laatu", "OK", "rikki"),
+        ("QC passed", "yes", "no"),
+        ("Faulty", "no", "yes"),
+    ],
+)
+def test_import_asks_about_defective_lines(shop: Shop, heading: str, good: str, bad: str) -> None:
+    text = f"SKU,Received,{heading} / CUP,30,{good} / JUG,5,{bad}"
+    options = shop.first_answer("receive", text)
+    shop.load("receive", text, statuses={good: "in", bad: "skip"}, **options)
+    assert shop.stock == {"CUP": 30}
+
+
+def test_defective_lines_that_go_to_quarantine_raise_no_question(shop: Shop) -> None:
+    shop.store.put_location("cage", sellable=False)
+    shop.load("receive", "SKU,Qty,Location,QC / CUP,30,main,ok / CUP,5,cage,defective")
+    assert shop.stock == {"CUP": 30, "CUP@cage": 5}
+
+
+def odoo(location: str, quantity: int = 3, shelf: str = "WH/Stock") -> str:
+    return (
+        f"Location,Product,Quantity,Unit of Measure / {shelf},[CUP] Cup,7,Units"
+        f" / {location},[CUP] Cup,{quantity},Units"
+    )
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        odoo("Partners/Customers"),
+        odoo("Partner Locations/Vendors", -10),
+        odoo("Virtual Locations/Samples"),
+        odoo("Emplacements virtuels/Ma société: Rebut"),
+        odoo("Physical Locations/Inter-warehouse transit"),
+        odoo("WH/Scrap"),
+        odoo("Production"),
+        "Location,Internal Reference,Quantity / WH/Stock,CUP,7 / Partners/Customers,CUP,3",
+    ],
+)
+def test_virtual_locations_of_odoo_are_skipped(shop: Shop, text: str) -> None:
+    layout = shop.load("set", text).layout
+    report = shop.load("set", text, layout=layout)
+    assert shop.stock == {"CUP@WH/Stock": 7}
+    assert "virtual locations" in " ".join(report.notes)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        odoo("WH/Production"),
+        odoo("Production", shelf="Cellar"),
+        "Location,SKU,Quantity / Partners/Leeds,CUP,7 / Scrap,CUP,3",
+    ],
+)
+def test_real_locations_with_similar_names_are_booked(shop: Shop, text: str) -> None:
+    shop.load("set", text)
+    assert sum(shop.stock.values()) == 10
+
+
+@pytest.mark.parametrize(("sellable", "on_hand"), [(True, 0), (False, 3)])
+def test_existing_virtual_location_has_stock_only_if_unsellable(
+    shop: Shop, sellable: bool, on_hand: int
+) -> None:
+    scrap = "Virtual Locations/Scrap"
+    shop.store.put_location(scrap, sellable=sellable)
+    shop.store.receive({"CUP": 2}, location=scrap)
+    report = shop.load("set", odoo(scrap))
+    assert shop.stock.get(f"CUP@{scrap}", 0) == on_hand
+    assert ("read as 0" in " ".join(report.notes)) == sellable
