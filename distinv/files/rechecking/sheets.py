@@ -21,25 +21,30 @@ from distinv.model import Question
 
 
 def candidate_sheets(path: Path, table: Table) -> dict[str, Rows]:
-    """Return the chosen sheet, or all if nobody chose one. Raises AnswerNeeded if in doubt."""
-    layout = table.layout
-    if table.options.sheet or not layout.sheet:
+    """Return the chosen sheet, or those that may replace it. Raises AnswerNeeded if in doubt."""
+    saved = table.layout.sheet
+    if table.options.sheet or not saved:
         return _load(path, table, table.options.sheet or None)
-    if layout.is_guess("sheet"):  # It was merely the only sheet with a table.
+    if table.layout.is_guess("sheet"):
+        return _choose_again(path, table, saved)
+    try:
+        chosen = _load(path, table, saved)
+    except AnswerNeeded:  # The sheet is gone. It may have been named after the day.
         visible = _load(path, table, None)
-        check_one_sheet([name for name, rows in visible.items() if _has_data(rows, table)])
-    else:
-        try:
-            chosen = _load(path, table, layout.sheet)
-        except AnswerNeeded:  # The sheet is gone. It may have been named after the day.
-            visible = _load(path, table, None)
-        else:
-            _check_not_superseded(path, table, layout.sheet)
-            return chosen
-    if layout.sheet not in visible:
-        _check_replaceable(layout.sheet, visible, table)
-    with_data = {name: rows for name, rows in visible.items() if _has_data(rows, table)}
-    return with_data if with_data and layout.is_guess("sheet") else visible
+        _check_replaceable(saved, visible, table)
+        return visible
+    _check_not_superseded(path, table, saved)
+    return chosen
+
+
+def _choose_again(path: Path, table: Table, saved: str) -> dict[str, Rows]:
+    """Ask if the `saved` sheet, which was merely the only one with a table, now has a rival."""
+    visible = _load(path, table, None)
+    if saved not in visible:
+        _check_replaceable(saved, visible, table)
+    candidates = [name for name, rows in visible.items() if name == saved or _has_data(rows, table)]
+    check_one_sheet(candidates)
+    return {saved: visible[saved]} if saved in visible else visible
 
 
 def _load(path: Path, table: Table, sheet: str | None) -> dict[str, Rows]:
@@ -86,7 +91,7 @@ def _has_data(rows: Rows, table: Table) -> bool:
     """Return whether a sheet has rows that could be imported, with the layout or without."""
     top = list(islice(rows(0, 0), table.layout.heading_row + HEADING_ROWS + 1))
     if not table.layout.heading_row:
-        return False  # Without headings, nothing tells a table from other content.
+        return any(len(row.cells) == len(table.layout.columns) for row in top)
     return any(_has_required_headings(row, table) for row in top[:-1])
 
 
