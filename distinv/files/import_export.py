@@ -5,15 +5,17 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, InvalidSku, PermissionDenied
 from distinv.files.booking.batches import BatchImport
 from distinv.files.booking.importing import RunOptions
+from distinv.files.checking.names import lacking_right
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
 from distinv.files.reading.cell_formats import clean, number_of
@@ -34,17 +36,18 @@ IMPORT_ID_CHARS = 100
 async def import_file(
     backend: Backend, path: Path, options: ReadingOptions, run: RunOptions
 ) -> ImportReport:
-    """See `AsyncInventory.import_file`."""
+    """Check the request, open the file, and import it. See `AsyncInventory.import_file`."""
     _check_arguments(backend, options, run)
     count = None if run.count is None else await backend.query(query_builders.get_count(run.count))
     kind = kind_of(run.kind, count)
     if backend.claims is not None and not backend.claims.may(kind.right):
-        raise PermissionDenied(backend.claims.lacks(kind.right))
+        raise PermissionDenied(lacking_right(backend.claims, kind.right))
     if run.refused_to is not None:
         _check_target(Path(run.refused_to), path)
     locations = await backend.query(query_builders.list_locations())
+    # The purpose is part of the default import id, so one file can serve two stocktakes or kinds.
     purpose = run.kind if count is None else f"count {count.id}"
-    existing = [at.name for at in locations]
+    existing = [location.name for location in locations]
     table = await backend.run_blocking(
         lambda: _opener(run.layout)(path, kind.wanted, purpose, options, existing)
     )
@@ -52,47 +55,75 @@ async def import_file(
         table.layout = table.layout.with_decisions(["in_units"])
     table.unsellable = [location.name for location in locations if not location.sellable]
     await _check_rows_above(backend, table)
-    show = run.progress or (lambda done, of: None)
-    job = (OrderImport if run.kind == "orders" else BatchImport)(backend, table, kind, run)
+    job_class = OrderImport if run.kind == "orders" else BatchImport
+    job: OrderImport | BatchImport = job_class(backend, table, kind, run)
     with closing(job):
-        await job.read(locations, show)
+        await job.read(locations, run.progress or _no_progress)
         await backend.run_blocking(partial(job.validate, count))
-        await job.details.preview(backend)
-        booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
-        with closing(booking):
-            await booking.prepare()
-            if isinstance(booking, BatchImport):
-                await check_unused_times(backend, table, booking.pending_rows)
-            changes = await job.preview.largest_changes(backend)
-            if not run.dry_run and not job.is_stopped:
-                await booking.send(show, skip=run.on_error == "skip")
-            report = await backend.run_blocking(partial(job.report, changes, dry_run=run.dry_run))
+        report = await _book(backend, job, table, run)
     if report.unconfirmed and not run.dry_run:
-        LOGGER.warning(
-            "guessed the roles of these columns in %r: %.500s. Check them, save them with "
-            "`report.layout.save(FILE)`, and import with `layout=FILE` from now on",
-            str(path),
-            ", ".join([f"{label!r} ({role})" for label, role in table.unconfirmed.items()]),
-        )
+        _warn_of_guesses(path, table)
     return report
 
 
+async def _book(
+    backend: Backend, job: OrderImport | BatchImport, table: Table, run: RunOptions
+) -> ImportReport:
+    """Preview a validated file, book it unless errors or a dry run forbid that, and report.
+
+    The preview and all questions come first, because they need the stock before the import.
+    """
+    await job.details.preview(backend)
+    booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
+    with closing(booking):
+        await booking.prepare()
+        if isinstance(booking, BatchImport):
+            await check_unused_times(backend, table, booking.pending_rows)
+        changes = await job.preview.largest_changes(backend)
+        if not run.dry_run and not job.is_stopped:
+            await booking.send(run.progress or _no_progress, skip=run.on_error == "skip")
+        return await backend.run_blocking(partial(job.report, changes, dry_run=run.dry_run))
+
+
+def _no_progress(done: int, total: int) -> None:
+    """Stand in for the `progress` callback if the caller gave none."""
+
+
+def _warn_of_guesses(path: Path, table: Table) -> None:
+    """Log the guessed roles, because nobody may read the report of an unattended import."""
+    LOGGER.warning(
+        "guessed the roles of these columns in %r: %.500s. Check them, save them with "
+        "`report.layout.save(FILE)`, and import with `layout=FILE` from now on",
+        str(path),
+        ", ".join([f"{label!r} ({role})" for label, role in table.unconfirmed.items()]),
+    )
+
+
 def _check_arguments(backend: Backend, options: ReadingOptions, run: RunOptions) -> None:
-    on_error, import_id = run.on_error, run.import_id
-    if on_error not in ("stop", "skip"):
-        raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}")
-    resumes = run.has_keys and not run.dry_run
-    if backend.is_partitioned and resumes and (on_error == "skip" or run.refused_to is not None):
+    """Raise InvalidRequest for arguments that would otherwise fail in the middle of an import."""
+    if run.on_error not in ("stop", "skip"):
+        raise InvalidRequest(
+            Message("on_error must be 'stop' or 'skip', not {value!r:.60}", value=run.on_error)
+        )
+    may_be_resumed = run.has_keys and not run.dry_run
+    leaves_lines_out = run.on_error == "skip" or run.refused_to is not None
+    if backend.is_partitioned and may_be_resumed and leaves_lines_out:
         # A rerun would have to look up the skipped lines in the history, which works only with a
         # single cluster.
         raise InvalidRequest(
-            "an import into a partitioned inventory cannot skip invalid lines or write them to "
-            "a file; use a dry run to find the invalid lines, and correct them first"
+            Message(
+                "an import into a partitioned inventory cannot skip invalid lines or write them "
+                "to a file; use a dry run to find the invalid lines, and correct them first"
+            )
         )
     check_options(options)
-    if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
-        raise InvalidRequest(f"import_id must be a string of 1 to {IMPORT_ID_CHARS} characters")
-    check_key(f"{import_id}:1")  # If this key is valid, so are the keys of the other batches.
+    if run.import_id is None:
+        return
+    if not is_text(run.import_id, IMPORT_ID_CHARS, 1):
+        raise InvalidRequest(
+            Message("import_id must be a string of 1 to {limit} characters", limit=IMPORT_ID_CHARS)
+        )
+    check_key(f"{run.import_id}:1")  # If this key is valid, so are the keys of the other batches.
 
 
 def _opener(layout: object) -> Callable[..., Table]:
@@ -103,34 +134,55 @@ def _opener(layout: object) -> Callable[..., Table]:
 
     if layout is None:
         return open_table
-    if isinstance(layout, Layout):  # The constructor checks nothing.
+    if isinstance(layout, Layout):  # `from_dict` validates it, which the constructor does not.
         return partial(open_by_layout, Layout.from_dict(layout.to_dict()))
     if isinstance(layout, str | os.PathLike):
         return partial(open_by_layout, Layout.load(layout))
-    raise InvalidRequest(f"layout must be a Layout or a path, not {layout!r:.60}")
+    raise InvalidRequest(
+        Message("layout must be a Layout or a path, not {layout!r:.60}", layout=layout)
+    )
 
 
 async def _check_rows_above(backend: Backend, table: Table) -> None:
-    """Raise InvalidRequest if a row above the headings has an existing SKU and a quantity."""
-    columns = table.columns
-    amounts = sum(columns.by_location.values(), columns.cells.get(table.wanted.amount, ()))
+    """Raise InvalidRequest if a row above the headings has an existing SKU and a quantity.
+
+    Such rows are skipped as titles, which would silently lose this one's stock.
+    """
+    quantity_columns = list(table.columns.cells.get(table.wanted.amount, ()))
+    for columns_of_location in table.columns.by_location.values():
+        quantity_columns += columns_of_location
+    padding = [""] * len(table.headings)  # A title has fewer cells than the table.
     for row in table.above:
-        cells = [*map(str, row.cells), *[""] * len(table.headings)]
-        sku = clean(cells[columns.cells["sku"][0]])
-        has_amount = table.has_scans or any(number_of(cells[at]) is not None for at in amounts)
-        with suppress(InvalidSku):
-            if has_amount and not (await backend.query(query_builders.unknown([sku]))).skus:
-                raise above_headings(row.line, table.heading_line)
+        cells = [*map(str, row.cells), *padding]
+        sku_column = table.columns.cells["sku"][0]
+        has_number = any(number_of(cells[column]) is not None for column in quantity_columns)
+        has_quantity = has_number or table.has_scans  # A scan stands for one unit.
+        if has_quantity and await _is_existing_sku(backend, clean(cells[sku_column])):
+            raise above_headings(row.line, table.heading_line)
+
+
+async def _is_existing_sku(backend: Backend, text: str) -> bool:
+    """Return whether any text, even an empty or very long one, is the SKU of an item."""
+    try:
+        unknown = await backend.query(query_builders.unknown([text]))
+    except InvalidSku:
+        return False
+    return not unknown.skus
 
 
 def _check_target(target: Path, source: Path) -> None:
-    """Raise InvalidRequest if `target` is not a usable path for the file of rejected lines."""
+    """Raise InvalidRequest, before anything is booked, if rejected lines cannot go to `target`."""
     if target.exists() and source.exists() and target.samefile(source):
         raise InvalidRequest(
-            f"the rejected lines cannot be written to the file being imported ({str(target)!r}); "
-            "choose another name"
+            Message(
+                "the rejected lines cannot be written to the file being imported ({path!r}); "
+                "choose another name",
+                path=str(target),
+            )
         )
     if not target.name or not target.parent.is_dir() or target.is_dir():
         raise InvalidRequest(
-            f"cannot write {str(target)!r}; specify a file name in an existing folder"
+            Message(
+                "cannot write {path!r}; specify a file name in an existing folder", path=str(target)
+            )
         )
