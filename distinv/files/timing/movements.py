@@ -9,18 +9,36 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from attrs import define
+
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
+from distinv.files.timing.spellings import Period
 from distinv.inventory.protocol.history import COUNT
 from distinv.inventory.protocol.queries import LatestCountRow
 from distinv.inventory.protocol.rules import LIMITS
 
 _VARIANCES_MAX = 20
 """The number of counts whose variance is looked up, since each needs a query."""
+
+
+@define
+class _EarlyLevel:
+    """The rows of one level that may have happened before its count."""
+
+    count: LatestCountRow
+    row: ImportRow
+    period: Period
+    """The earliest of the rows, and its time."""
+    moved: int = 0
+
+    def is_covered_by(self, variance: int) -> bool:
+        """Return whether a variance has the direction of these rows, and at least their size."""
+        return variance >= self.moved if self.moved > 0 else variance <= self.moved
 
 
 class MovementCheck:
@@ -45,37 +63,40 @@ class MovementCheck:
         """Return a row that may precede its level's count, and a serious one if there is any."""
         if times.earliest_us >= max(count.time_us for count in self._counts.values()):
             return None
-        early_rows = await self._backend.run_blocking(partial(self._early_rows, times))
-        for row in early_rows[:_VARIANCES_MAX]:
-            if await self._seems_counted(row, times):
-                return Doubt(row, is_serious=True)
-        return Doubt(early_rows[0], is_serious=False) if early_rows else None
+        levels = await self._backend.run_blocking(partial(self._early_levels, times))
+        if not levels:
+            return None
+        sample = levels[:_VARIANCES_MAX]
+        explained = []
+        for level in sample:
+            variance = await self._variance_of(level.count)
+            if level.period.end_us <= level.count.time_us and variance != 0:
+                return Doubt(level.row, is_serious=True)
+            if variance is not None and level.is_covered_by(variance):
+                explained.append(level)
+        # A date on the day of the count proves nothing, and one lost unit can resemble a sale.
+        if 2 * len(explained) > len(sample):
+            return Doubt(explained[0].row, is_serious=True)
+        return Doubt(levels[0].row, is_serious=False)
 
-    def _early_rows(self, times: LineTimes) -> list[ImportRow]:
-        """Return each level's earliest row if it may precede the count, oldest first."""
-        rows: dict[Key, ImportRow] = {}
-        starts_us: dict[Key, int] = {}
+    def _early_levels(self, times: LineTimes) -> list[_EarlyLevel]:
+        """Return the levels with rows that may precede their counts, oldest first."""
+        levels: dict[Key, _EarlyLevel] = {}
         for row in self._rows():
             key = key_of(row)
             count = self._counts.get(key)
-            period = times.of(row.line)
-            if count is None or period is None:
+            if count is None or count.time_us <= times.earliest_us:
                 continue
-            if period.start_us < starts_us.get(key, count.time_us):
-                rows[key] = row
-                starts_us[key] = period.start_us
-        return sorted(rows.values(), key=lambda row: starts_us[key_of(row)])
-
-    async def _seems_counted(self, row: ImportRow, times: LineTimes) -> bool:
-        """Return whether the variance of the level's count suggests that it saw this movement."""
-        count = self._counts[key_of(row)]
-        period = times.of(row.line)
-        assert period is not None
-        variance = await self._variance_of(count)
-        if period.end_us <= count.time_us:
-            return variance != 0
-        # The count fell on the row's day, so its variance must be able to explain the whole row.
-        return variance is not None and variance * row.quantity >= row.quantity**2
+            period = times.of(row.line)
+            if period is None or period.start_us >= count.time_us:
+                continue
+            level = levels.setdefault(key, _EarlyLevel(count, row, period))
+            level.moved += row.quantity
+            if period < level.period:
+                level.row = row
+                level.period = period
+        changed = [level for level in levels.values() if level.moved]
+        return sorted(changed, key=lambda level: level.period)
 
     async def _variance_of(self, count: LatestCountRow) -> int | None:
         """Return the change that a count made or will make, or None if it is archived or lost."""

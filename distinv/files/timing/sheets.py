@@ -169,16 +169,28 @@ class SheetCheck:
 
 
 def _judge(affected: list[_Level], is_recent: bool) -> Doubt | None:
-    """Decide from the levels that have changed since their times whether the figures are old."""
-    # A list that repeats an overwritten figure may just come from a system that restocks daily.
+    """Return the doubt about the levels that have changed since their times, if there is one."""
+    outdated = _outdated_level(affected, is_recent)
+    if outdated is not None:
+        return Doubt(outdated.row, is_serious=True)
+    for level in affected:
+        # An earlier count can equal the present books by chance, if its variance offsets the sales.
+        if not level.fits_now or (is_recent and level.moved_after):
+            return Doubt(level.row, is_serious=False)
+    return None
+
+
+def _outdated_level(affected: list[_Level], is_recent: bool) -> _Level | None:
+    """Return an example if the figures seem to date from their times. Each level has one vote."""
+    # A figure that equals a later overwrite may just come from a system that restocks daily.
     old = [level for level in affected if level.fits_then and level.overwrite is None]
     current = [level for level in affected if level.fits_now]
     if len(old) > len(current):
-        return Doubt(old[0].row, is_serious=True)
-    differing = [level for level in affected if not level.fits_now]
-    if is_recent and len(old) == len(current):  # The figures do not tell, but the times look fresh.
-        for level in differing:
-            if level.is_recounted or (level.moved_after and level.overwrite is None):
-                return Doubt(level.row, is_serious=True)
-    doubtful = differing or [level for level in current if level.moved_after and is_recent]
-    return Doubt(doubtful[0].row, is_serious=False) if doubtful else None
+        return old[0]
+    if len(old) < len(current) or not is_recent:
+        return None
+    for level in affected:  # The vote is tied, but the times are as fresh as those of a count.
+        has_moved = level.moved_after and level.overwrite is None
+        if level.is_recounted or (has_moved and not level.fits_now):
+            return level
+    return None
