@@ -7,7 +7,7 @@ import json
 import re
 import shutil
 import subprocess
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from io import BytesIO
 from unittest.mock import Mock
@@ -64,6 +64,7 @@ def ordering(lines, asks, left, chooses=0):
     return Case("orders", content, asks, {"MUG": left}, chooses, {"MUG": 10})
 
 
+RECENTLY = datetime.now(UTC) - timedelta(days=3)
 CASES = {
     "thousands": Case("set", "sku;shelf;on_hand\nMUG;A1;1.000\n", "decimal", {"MUG": 1000}),
     "smallest unit": Case("set", "Code,Stock\nFLOUR,25\n", "in_units", {"FLOUR": 25}, 1),
@@ -80,6 +81,13 @@ CASES = {
     "location names": Case("set", "sku,on_hand,Where\nMUG,4,shop\n", "column", {"MUG@shop": 4}),
     "title": Case("set", "Stock at shop\nsku,on_hand\nMUG,4\n", "location", {"MUG@shop": 4}),
     "sheet": Case("set", ("May", "June  2"), "sheet", {"MUG": 2}, "June"),
+    "time": Case(
+        "set",
+        f"sku,on_hand,Seen on\nMUG,2,{RECENTLY:%m/%d/%Y}\n",
+        "time",
+        {"MUG": 11},
+        before={"MUG": 9},
+    ),
     "direction": Case("adjust", "sku,quantity,direction\nMUG,4,Fund\n", "status", {"MUG": 4}),
     "status": ordering("1,MUG,2,Ist's da?\n2,MUG,1,A&B = C", "status status", 6, 1),
     "changed order": ordering("7,MUG,3,paid", "changed_order", 7, 1),
@@ -273,6 +281,14 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
     }
     parsed = msgspec.convert(query, ImportOptions, strict=False)
     assert parsed.arguments() == options | {"count": None, "layout": None}
+
+
+def test_count_import_takes_the_time_of_the_count(store, run, tmp_path):
+    list(stock_up(store, CASES["time"]))
+    (path := tmp_path / "file").write_text("sku,on_hand\nMUG,2\n")
+    count = store.open_count()
+    assert run("count", "import", count.id, path, "--occurred-at", "1999-03-02T08:00")[0] == 0
+    assert store.apply_count(count).levels[0].on_hand == 11
 
 
 def test_preview_lists_columns_and_statuses_and_answers_are_remembered(

@@ -81,6 +81,10 @@ class _Level:
         """Whether the figure equals the books at the start or end of its period, and not now."""
         if self.on_hand is None or self.fits_now:
             return False
+        if self.overwrite is not None:
+            return False  # The books before it were not read.
+        if not self.figure:
+            return False  # Every level began at 0, so a sold-out item fits any old date.
         return self.on_hand - self.figure in (
             self.moved_after,
             self.moved_after + self.moved_during,
@@ -182,12 +186,13 @@ def _judge(affected: list[_Level], is_recent: bool) -> Doubt | None:
 
 def _outdated_level(affected: list[_Level], is_recent: bool) -> _Level | None:
     """Return an example if the figures seem to date from their times. Each level has one vote."""
-    # A figure that equals a later overwrite may just come from a system that restocks daily.
-    old = [level for level in affected if level.fits_then and level.overwrite is None]
+    old = [level for level in affected if level.fits_then]
     current = [level for level in affected if level.fits_now]
+    if not is_recent:  # Some figures match by chance, so old dates need an absolute majority.
+        return old[0] if 2 * len(old) > len(affected) else None
     if len(old) > len(current):
         return old[0]
-    if len(old) < len(current) or not is_recent:
+    if len(old) < len(current):
         return None
     for level in affected:  # The vote is tied, but the times are as fresh as those of a count.
         has_moved = level.moved_after and level.overwrite is None
