@@ -1,77 +1,39 @@
-"""Compute the balance of an order from its sales, and from the chains of reversals that follow."""
+"""Compute the balance of an order from its sales, and from the reversals that follow.
+
+Units are `Counter`s: `a - b` stops at 0, `a & b` is the minimum, and `a <= b` compares every key.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Literal
+from collections.abc import Iterable
+from typing import Literal, TypeAlias
 
 from attrs import Factory, define
 
 from distinv.files.checking.preview import Key
+from distinv.files.orders.order import Cause, TakeBack
+from distinv.files.orders.quantities import by_sku
+from distinv.files.orders.reversals import Movement, Part
+from distinv.model import MAIN
 
+Coverage: TypeAlias = Literal["whole", "unsure", "near", "cut"]
+"""The extent to which the ledger shows an order after old history has been archived.
 
-@define(eq=False)
-class Movement:
-    """The changes of stock that one operation has booked."""
-
-    seq: int
-    time_us: int
-    kind: Literal["sale", "return", "cancellation", "undo"]
-    reference: str
-    occurred_us: int | None
-    import_id: str
-    is_amendment: bool
-    day: str
-    deltas: Counter[Key] = Factory(Counter)
-    is_parcel: bool = False
-    target: int = 0
-    """Seq of the command that this one reverses."""
-    totals: Counter[Key] | None = None
-    """The target's units that are reversed afterwards, or None for all."""
-    restores: bool = False
-    """Whether the target is a reversal, whose own target can now be reversed again."""
-
-
-@define(eq=False)
-class Part:
-    """The units of a movement that concern one sale."""
-
-    movement: Movement
-    is_out: bool
-    units: Counter[Key]
-    parent: Part | None = None
-    restores: bool = False
-    left: Counter[Key] = Factory(lambda self: self.units.copy(), takes_self=True)
-    """The units that are not reversed."""
-
-    def reverse(self, by: Movement, deltas: Counter[Key]) -> Part:
-        """Apply a reversal, and remove the units that this part accounts for from `deltas`."""
-        sign, units = 1 if self.is_out else -1, Counter[Key]()
-        for key in deltas:
-            # A return may have put the goods at another location.
-            for own in [key] if self.left[key] else [at for at in self.left if at[0] == key[0]]:
-                if (share := min(sign * deltas[key], self.left[own] - units[own])) > 0:
-                    units[own] += share
-                    deltas[key] -= sign * share
-        if not any(by.deltas.values()) and (self.is_out or by.restores):  # Nothing was restocked.
-            units = self.left - (Counter() if by.totals is None else self.units - by.totals)
-        # Before protocol 4, a sale stayed reversed, so imports reverse the undo of its return.
-        restores = by.restores and not (self.is_out and (by.import_id or by.kind == "undo"))
-        self.left -= units
-        part = step = Part(by, not self.is_out, units, self, restores)
-        while step.restores and step.parent and (restored := step.parent.parent):
-            left, step = restored.left, step.parent
-            restored.left = left + units if restored.is_out == part.is_out else left - units
-        return part
+- `whole`: the archive has no part of the order.
+- `unsure`: the archive may have a part.
+- `near`: likewise, and the first known sale is so close to the archive that this is plausible.
+- `cut`: the archive has a part.
+"""
 
 
 @define
 class Balance:
     """The units of one order that are sold, open and back, excluding what was undone."""
 
-    history: Literal["whole", "unsure", "near", "cut"] = "whole"
-    """Whether the archive has no part of the order, may have one, is close to it, or has one."""
+    has_locations: bool
+    """Whether the file names locations. If not, an earlier sale matches at any location."""
+    history: Coverage = "whole"
     sales: dict[int, Counter[Key]] = Factory(dict)
     """The units of each sale, by seq."""
     open: Counter[str] = Factory(Counter)
@@ -92,57 +54,79 @@ class Balance:
     returned_by: list[Movement] = Factory(list)
 
     def add(self, reference: str, parts: Iterable[Part]) -> None:
-        """Add the parts that are in effect."""
+        """Sort the parts that are in effect into sales, amendments and returns, oldest first."""
+        # Seqs of different partitions cannot be compared, so the time comes first.
         for part in sorted(parts, key=lambda part: (part.movement.time_us, part.movement.seq)):
-            by = part.movement
+            movement = part.movement
             if part.is_out:
-                self.reversible.setdefault(by.seq, Counter()).update(part.left)
-                if by.kind == "sale":
-                    self._sell(by, part.units)
-            elif by.reference != reference:
+                self.reversible.setdefault(movement.seq, Counter()).update(part.left)
+                if movement.kind == "sale":
+                    self._sell(movement, part.units)
+            elif movement.reference != reference:
                 self.elsewhere += by_sku(part.left)
-            elif by.is_amendment:
+            elif movement.is_amendment:
                 self.amended += part.left
             elif part.left:
                 self.back += by_sku(part.left)
-                self.cancelled.update(part.left if by.kind == "cancellation" else ())
-                self.returned_by.append(by)
-
-    def take(self, sku: str, location: str | None, wanted: int) -> Iterator[tuple[int, Key, int]]:
-        """Use up reversible units, the latest first, and yield them as (seq, level, quantity)."""
-        for seq, units in reversed(self.reversible.items()):
-            for key in sorted([at for at in units if at == (sku, location or at[1])]):
-                if share := min(wanted, units[key]):
-                    units[key] -= share
-                    wanted -= share
-                    yield seq, key, share
+                self.returned_by.append(movement)
+                if movement.kind == "cancellation":
+                    self.cancelled.update(part.left)
 
     def _sell(self, sale: Movement, units: Counter[Key]) -> None:
+        """Add a sale, of which `units` have not been undone."""
         self.sales.setdefault(sale.seq, Counter()).update(units)
         self.sold_by.append(sale)
-        self.is_composed |= sale.is_amendment or sale.is_parcel or units != -sale.deltas
-        if sale.is_amendment and (reinstated := units & self.cancelled):
+        is_partly_undone = units != sale.outgoing
+        if sale.is_amendment or sale.is_parcel or is_partly_undone:
+            self.is_composed = True
+        if sale.is_amendment:
+            # Cancelled units that are sold again are no longer back, and must count as sold once.
+            reinstated = units & self.cancelled
             self.cancelled -= reinstated
             self.back -= by_sku(reinstated)
             self.amended += reinstated
 
+    def comparable(self, units: Counter[Key]) -> Counter[Key]:
+        """Return booked units as the file would list them: all at `MAIN` if it has no locations."""
+        if self.has_locations:
+            return units
+        return Counter({(sku, MAIN): quantity for sku, quantity in by_sku(units).items()})
 
-def after_undo(sale: Part, others: Sequence[Part]) -> None:
-    """Remove the items that an undo has taken back from a sale, along with their returns."""
-    back = [part for part in others if not part.is_out]
-    out = by_sku(sale.units - sum([part.left for part in back], Counter[Key]()))
-    undone = {sku for part in back if part.movement.kind == "undo" for sku, _ in part.left}
-    # The undo found nothing left of the items that the import had taken back itself.
-    own = [part for part in back if part.movement.import_id == sale.movement.import_id]
-    parts = back if undone and not out else own
-    undone |= {sku for part in parts for sku, _ in part.left if not out[sku]}
-    for part in back:
-        void = Counter({key: units for key, units in part.left.items() if key[0] in undone})
-        sale.units, part.left = sale.units - void, part.left - void
+    def match_sales(self, kept: Counter[Key], ordered: Counter[Key]) -> Counter[Key]:
+        """Return the units that were sold for an order, including those that have come back.
 
+        The file lists the `ordered` units, and says that the `kept` ones are still sold. If only
+        one of several sales is that order, the others are made irreversible in this balance.
+        """
+        sales = {seq: self.comparable(units) for seq, units in self.sales.items()}
+        total = sum(sales.values(), Counter()) - self.comparable(self.amended)
+        if len(sales) <= 1 or self.amended or self.is_composed or kept <= total <= ordered:
+            return total
+        # Earlier releases sold an order again, and sold orders that reuse a reference.
+        for seq in reversed(sales):
+            if sales[seq] in (kept, ordered):
+                for other in sales.keys() - {seq}:
+                    self.reversible[other].clear()
+                return sales[seq]
+        return total
 
-def by_sku(units: Mapping[Key, int]) -> Counter[str]:
-    total: Counter[str] = Counter()
-    for (sku, _), each in units.items():
-        total[sku] += each
-    return total
+    def take(self, sku: str, location: str | None, wanted: int, cause: Cause) -> list[TakeBack]:
+        """Use up at most `wanted` reversible units, the latest first. None means any location."""
+        taken = []
+        for seq, units in reversed(self.reversible.items()):
+            locations = sorted(sold_at for sold_sku, sold_at in units if sold_sku == sku)
+            for sold_at in locations:
+                if location and sold_at != location:
+                    continue
+                if share := min(wanted, units[sku, sold_at]):
+                    units[sku, sold_at] -= share
+                    wanted -= share
+                    taken.append(TakeBack(seq, sku, sold_at, share, sold_at, cause))
+        return taken
+
+    def take_all(self, units: Counter[Key], cause: Cause) -> list[TakeBack]:
+        """Use up reversible units for levels of the file. The goods return to where they left."""
+        taken = []
+        for (sku, location), wanted in sorted(units.items()):
+            taken += self.take(sku, location if self.has_locations else None, wanted, cause)
+        return taken

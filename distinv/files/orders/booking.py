@@ -8,12 +8,13 @@ time: a command whose plan is outdated finds its key used, and the order is plan
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import groupby, product
-from typing import Any
+from typing import Any, NamedTuple
 
+from distinv._util.messages import Message, text_of
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
@@ -31,11 +32,19 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.files.booking.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, in_parts
+from distinv.files.booking.importing import (
+    ATTEMPTS_MAX,
+    IN_FLIGHT_MAX,
+    PartReader,
+    ShowProgress,
+    in_parts,
+)
+from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance
-from distinv.files.orders.importing import OrderImport, moved_back
+from distinv.files.orders.importing import OrderImport
 from distinv.files.orders.ledger import OrderLedger, order_key
-from distinv.files.orders.plan import Order, Plan, Planner
+from distinv.files.orders.order import Order, Plan
+from distinv.files.orders.plan import Planner
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
@@ -46,23 +55,31 @@ from distinv.model import MAIN
 _REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
 _CANCELLATIONS_MAX = 100
 """Maximum number of cancelled orders that one command records."""
-RECORDS_CANCELLATIONS = (
+RECORDS_CANCELLATIONS = Message(
     "cancelled orders get a ledger entry of 0 units, so that an older export does not sell them"
 )
 """The note of an import that has such entries to write, even if none of its lines is applied."""
-_UNRECORDED = "cancelled orders are not recorded, so an older export would sell them"
+_INCLUDED = Message("of returns that their order also reports")
+
+
+class _InFlight(NamedTuple):
+    """A sale that has been sent, with the backend's handle for awaiting its outcome."""
+
+    order: Order
+    call: Call[Accepted]
+    begun: Any
 
 
 class OrderBooking:
-    """The caller must close it."""
+    """Books the orders of one file. Call `prepare` and then `send`. The caller must close it."""
 
     def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
         self._backend = backend
         self._job = job
-        self._ledger = OrderLedger(backend)
-        self._planner = Planner(self._ledger, table, job.first_pass.has_locations)
+        self._ledger = OrderLedger(backend, has_locations=job.first_pass.has_locations)
+        self._planner = Planner(self._ledger, table)
         self._sales = Spool()
-        """The orders that are simply to be sold."""
+        """The orders that are simply to be sold. They can be many, so they are kept on disk."""
         self._others: list[Order] = []
         """The other orders that need a command. They go first, since they can add to the stock."""
         self._early: set[str] = set()
@@ -77,82 +94,131 @@ class OrderBooking:
 
     async def prepare(self) -> None:
         """Compare the file with the ledger, and preview the changes. This sends no commands."""
-        backend, job = self._backend, self._job
-        await self._ledger.load(await backend.run_blocking(job.references))
+        backend = self._backend
+        await self._ledger.load(await backend.run_blocking(self._job.references))
         await backend.run_blocking(self._sort_orders)
-        for order in self._others if backend.is_partitioned else ():
-            await self._refresh(order)
-        await self._ledger.load_reversals(await backend.run_blocking(self._reversed_sales))
-        plans = in_parts(self._plans(), lambda each: len(each[1].sale) + len(each[1].back))
-        while part := await backend.run_blocking(partial(next, plans, None)):
-            rows = [row for _, plan in part for row in (*plan.sale, *moved_back(plan))]
+        if backend.is_partitioned:  # An order may look changed only because it is half booked.
+            for order in self._others:
+                await self._refresh(order)
+        sales = await backend.run_blocking(partial(self._sales_to_reverse, self._others))
+        await self._ledger.load_reversals(sales)
+        await self._preview()
+        self._prepare_cancellations()
+
+    async def _preview(self) -> None:
+        """Simulate the plans in portions, so that shortages are found before anything is sent."""
+
+        def rows_of(planned: tuple[Order, Plan]) -> list[ImportRow]:
+            _, plan = planned
+            return [*plan.sale, *plan.moved_back()]
+
+        backend = self._backend
+        job = self._job
+        parts = in_parts(self._plans(), lambda planned: len(rows_of(planned)))
+        while part := await backend.run_blocking(partial(next, parts, None)):
+            rows = [row for planned in part for row in rows_of(planned)]
             await job.preview.load(backend, job.preview.unknown(rows))
             await backend.run_blocking(partial(job.simulate_plans, part))
+
+    def _prepare_cancellations(self) -> None:
+        """Keep the cancelled orders that can be recorded, and say in the report what happens."""
         self._cancelled = [
             order
             for order in self._cancelled
-            if job.tally.rejected.keys().isdisjoint(order.lines)
+            if self._job.tally.rejected.keys().isdisjoint(order.lines)
             and is_text(order.reference, LIMITS.reference_chars, 1)
         ]
-        if self._cancelled and backend.claims is not None and not backend.claims.may("count"):
-            job.first_pass.notes[f"{_UNRECORDED}: {backend.claims.lacks('count')}"] = None
+        if not self._cancelled:
+            return
+        claims = self._backend.claims
+        if claims is None or claims.may("count"):  # The entries are adjustments.
+            self._job.first_pass.notes[RECORDS_CANCELLATIONS] = None
+        else:
+            self._warn_unrecorded(claims.lacks("count"))
             self._cancelled = []
-        elif self._cancelled:
-            job.first_pass.notes[RECORDS_CANCELLATIONS] = None
+
+    def _warn_unrecorded(self, cause: str) -> None:
+        """Report that cancellations are not recorded. The stock is right, so this is no error."""
+        notes = self._job.first_pass.notes
+        notes.pop(RECORDS_CANCELLATIONS, None)
+        warning = Message(
+            "cancelled orders are not recorded, so an older export would sell them: {cause}",
+            cause=cause,
+        )
+        notes[warning] = None
 
     def _sort_orders(self) -> None:
-        job, planner, ledger = self._job, self._planner, self._ledger
+        """Divide the file's orders into `_sales`, `_others` and `_cancelled`, or settle them."""
         totals: dict[str, Counter[str]] = {}
-        for order in job.orders():
-            for line in planner.fill_in(order) if order.emptied else ():
-                job.tally.ignored.pop(line, None)
-            name = order.reference
-            if order.is_cancelled and not (ledger.balance(name).sales or ledger.is_cancelled(name)):
-                is_new = planner.table.options.archived_orders == "new" and not ledger.has(name)
-                self._cancelled += [order] if is_new or not planner.is_unknown(order) else []
+        for order in self._job.orders():
+            if order.emptied:
+                for line in self._planner.fill_in(order):
+                    self._job.tally.ignored.pop(line, None)  # The line has an effect after all.
+            if self._planner.is_unrecorded_cancellation(order):
+                self._cancelled.append(order)
             if not order.rows:
                 continue
-            if order.rows.keys() != {"sold"}:
+            if not order.is_plain_sale:
                 totals[order.reference] = order.returned_in_total
-            # The plan of a return may depend on a sale in a later line.
-            plan = planner.shortcut(order) or planner.plan(order, {})
-            if plan.is_settled and "return" not in order.rows:
-                job.settle(order, plan)
-            elif ledger.has(name) or order.rows.keys() != {"sold"}:
-                self._others.append(order)
-            elif job.accepts(order, plan):
-                for row in plan.sale:
-                    self._sales.add(row, 0)
+            self._settle_or_queue(order)
         self._drop_included_returns(totals)
-        # A return follows its sale, and precedes the sales that may need its goods.
-        named = self._early = {name for order in self._others for name in order.sales_named()}
-        self._others += [at for at in self._spooled() if at.reference in named] if named else []
-        self._others.sort(key=lambda at: ("sold" in at.rows, at.reference not in named))
-        place = {order.reference: at for at, order in enumerate(self._others)}
-        self._others.sort(key=partial(_after_its_sales, place))
+        self._sequence_others()
+
+    def _settle_or_queue(self, order: Order) -> None:
+        """Settle an order that needs no command, and queue any other in `_sales` or `_others`."""
+        plan = self._planner.shortcut(order) or self._planner.plan(order, {})
+        # A return is never settled yet, because its sale may be in a later line.
+        if plan.is_settled and "return" not in order.rows:
+            self._job.settle(order, plan)
+        elif self._ledger.has(order.reference) or not order.is_plain_sale:
+            self._others.append(order)
+        elif self._job.accepts(order, plan):
+            for row in plan.sale:
+                self._sales.add(row, 0)
+
+    def _sequence_others(self) -> None:
+        """Put each return after its own sale, but before the sales that may need its goods."""
+        self._early = {sale for order in self._others for sale in order.sales_named()}
+        if self._early:
+            self._others += [order for order in self._spooled() if order.reference in self._early]
+        # Orders that only take back come first, and then the sales that have a return.
+        self._others.sort(
+            key=lambda order: ("sold" in order.rows, order.reference not in self._early)
+        )
+        places = {order.reference: place for place, order in enumerate(self._others)}
+        self._others.sort(key=partial(_after_its_sales, places))
 
     def _drop_included_returns(self, totals: dict[str, Counter[str]]) -> None:
-        """Ignore the separate returns whose units their order also reports as back."""
+        """Ignore the separate returns that their order also reports, so that they count once.
+
+        `totals` has the units that each order reports as back, by reference and SKU.
+        """
         returns: dict[tuple[str, str], list[tuple[Order, ImportRow]]] = {}
         for order in self._others:
             for row in order.of("return"):
                 if (sale := order.sale_of(row)) in totals:
                     returns.setdefault((sale, row.sku), []).append((order, row))
         for (sale, sku), rows in returns.items():
-            is_included = sum([row.quantity for _, row in rows]) <= totals[sale][sku]
-            for order, row in rows if is_included else ():
+            if sum([row.quantity for _, row in rows]) > totals[sale][sku]:
+                continue  # The order's total cannot include all of these.
+            for order, row in rows:
                 order.drop({row})
                 if row.line not in order.lines:
-                    self._job.tally.ignore(row.line, "of returns that their order also reports")
+                    self._job.tally.ignore(row.line, _INCLUDED)
         self._others = [order for order in self._others if order.rows]
 
-    def _reversed_sales(self, *orders: Order) -> set[tuple[int, str]]:
-        """Return the seq and SKU of the sales that may have come back under other references."""
+    def _sales_to_reverse(self, orders: Iterable[Order]) -> set[tuple[int, str]]:
+        """Return the seq and SKU of the sales from which these orders may take goods back.
+
+        Those goods may already have come back under other references, which must be looked up.
+        """
         found: set[tuple[int, str]] = set()
-        for order in orders or self._others:
-            states: dict[str, Balance] = {}
-            skus = {each.key[0] for each in self._planner.plan(order, states).back}
-            found.update(product([seq for each in states.values() for seq in each.sales], skus))
+        for order in orders:
+            balances: dict[str, Balance] = {}  # The planner adds each order that it consults.
+            plan = self._planner.plan(order, balances)
+            skus = {back.sku for back in plan.back}
+            for balance in balances.values():
+                found.update(product(balance.sales, skus))
         return found
 
     async def _refresh(self, order: Order) -> None:
@@ -164,20 +230,27 @@ class OrderBooking:
         await self._ledger.refresh([order.reference, *order.sales_named()])
 
     def _spooled(self) -> Iterator[Order]:
+        """Read the orders that are simply to be sold back from the disk."""
         for reference, rows in groupby(self._sales, lambda row: row.about.reference):
             yield Order(reference, {"sold": list(rows)})
 
     def _plain_sales(self) -> Iterator[Order]:
+        """Yield the spooled orders that are neither booked early nor rejected by the preview."""
         rejected = self._job.tally.rejected
         for order in self._spooled():
             if order.reference not in self._early and order.rows["sold"][0].line not in rejected:
                 yield order
 
     def _plans(self) -> Iterator[tuple[Order, Plan]]:
-        states: dict[str, Balance] = {}
-        orders, self._others = self._others, []
-        for order in orders:
-            plan = self._planner.plan(order, states)
+        """Yield the plans for the preview, in the sequence in which they will be sent.
+
+        Orders that turn out to be settled or rejected are removed from `_others`.
+        """
+        balances: dict[str, Balance] = {}  # Each plan sees the effects of the earlier ones.
+        candidates = self._others
+        self._others = []
+        for order in candidates:
+            plan = self._planner.plan(order, balances)
             if plan.is_settled:
                 self._job.settle(order, plan)
             elif self._job.accepts(order, plan):
@@ -188,113 +261,145 @@ class OrderBooking:
 
     # --- sending --------------------------------------------------------------------------------
 
-    async def send(self, show: Callable[[int, int], object], *, skip: bool) -> None:
-        backend, job = self._backend, self._job
+    async def send(self, show: ShowProgress, *, skip: bool) -> None:
+        """Book the orders. Stop at the first rejected line, unless `skip` is true."""
+        job = self._job
         for order in self._others:
             if job.tally.rejected and not skip:
                 return
-            if order.lines[0] not in job.tally.rejected:
+            if order.lines[0] not in job.tally.rejected:  # An order is rejected as a whole.
                 await self._book(order)
                 show(job.tally.settled, job.first_pass.lines)
-        in_flight: deque[tuple[Order, Call[Accepted], Any]] = deque()
-        parts = in_parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
-        ready: deque[Order] = deque()
-        while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
-            if len(in_flight) == IN_FLIGHT_MAX:
-                await self._complete(*in_flight.popleft())
-                show(job.tally.settled, job.first_pass.lines)
-            if job.tally.rejected and not skip:
-                break
-            order = ready.popleft()
-            call = job.sale(order.rows["sold"], order_key(order.reference))
-            in_flight.append((order, call, await backend.begin(call, None)))
-        while in_flight:
-            await self._complete(*in_flight.popleft())
-            show(job.tally.settled, job.first_pass.lines)
+        await self._send_plain_sales(show, skip=skip)
         if self._cancelled and (skip or not job.tally.rejected):
             try:
                 await self._record_cancellations()
             except _REJECTIONS as error:
-                del job.first_pass.notes[RECORDS_CANCELLATIONS]
-                job.first_pass.notes[f"{_UNRECORDED}: {error}"] = None
+                self._warn_unrecorded(text_of(error))
+
+    async def _send_plain_sales(self, show: ShowProgress, *, skip: bool) -> None:
+        """Sell the new orders. They do not depend on each other, so several are sent at once."""
+        job = self._job
+        in_flight: deque[_InFlight] = deque()
+        parts = in_parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
+        async for order in PartReader(self._backend, parts):
+            if len(in_flight) == IN_FLIGHT_MAX:
+                await self._complete(in_flight.popleft())
+                show(job.tally.settled, job.first_pass.lines)
+            if job.tally.rejected and not skip:
+                break
+            call = job.commands.sale(Plan(order.rows["sold"]), order_key(order.reference))
+            in_flight.append(_InFlight(order, call, await self._backend.begin(call, None)))
+        while in_flight:
+            await self._complete(in_flight.popleft())
+            show(job.tally.settled, job.first_pass.lines)
 
     async def _record_cancellations(self) -> None:
-        """Use levels that exist, because a new one would show up as sold out in every listing."""
-        backend, job = self._backend, self._job
-        first = await backend.query(query_builders.list_levels(limit=1))
-        items, _ = await backend.query(query_builders.item_rows("", None, 1))
-        spare = [(at.sku, at.location) for at in first] or [(at.sku, MAIN) for at in items]
-        if not spare:
-            raise NotFound("the inventory has no items")
+        """Book an entry of 0 units for each cancelled order, so that no older export sells it.
+
+        The entries use levels that exist, because a new one would be listed as sold out.
+        """
+        backend = self._backend
+        spare = await self._any_level()
         for start in range(0, len(self._cancelled), _CANCELLATIONS_MAX):
             orders = self._cancelled[start : start + _CANCELLATIONS_MAX]
-            keys = {order.reference: job.level_of(order) or spare[0] for order in orders}
-            rows = await backend.query(query_builders.level_rows(sorted({*keys.values()})))
-            used = {(at.sku, at.location) for at in rows if at.version}
-            keys |= {name: spare[0] for name, key in keys.items() if key not in used}
-            call = job.cancelling(keys)
+            levels = {order.reference: self._job.level_of(order) or spare for order in orders}
+            rows = await backend.query(query_builders.level_rows(sorted(set(levels.values()))))
+            existing = {(row.sku, row.location) for row in rows if row.version}
+            for reference, level in levels.items():
+                if level not in existing:
+                    levels[reference] = spare
+            call = self._job.commands.cancelling(levels)
             await self._outcome(call, await backend.begin(call, None))
 
-    async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
+    async def _any_level(self) -> Key:
+        """Return a level that can hold an entry of 0 units, preferably one that exists."""
+        levels = list(await self._backend.query(query_builders.list_levels(limit=1)))
+        if levels:
+            return levels[0].sku, levels[0].location
+        items, _ = await self._backend.query(query_builders.item_rows("", None, 1))
+        if not items:
+            raise NotFound(Message("the inventory has no items"))
+        return items[0].sku, MAIN
+
+    async def _complete(self, sale: _InFlight) -> None:
         """Wait for the sale of an order that the ledger did not have."""
+        order = sale.order
         try:
-            outcome = await self._outcome(call, begun)
-        except IdempotencyKeyReused:
+            outcome = await self._outcome(sale.call, sale.begun)
+        except IdempotencyKeyReused:  # Another import has booked the order meanwhile.
             await self._book(order)
         except _REJECTIONS as error:
             self._reject(order, Plan(order.rows["sold"]), error)
         else:
-            order.applied.update(() if outcome.replayed else order.lines)
+            if not outcome.replayed:
+                order.applied.update(order.lines)
             self._job.settle(order, Plan())
 
     async def _book(self, order: Order) -> None:
         """Plan an order from its latest entries and send the next command, until none is needed."""
-        job, ledger = self._job, self._ledger
-        for _ in range(2 * ATTEMPTS_MAX):
+        for _ in range(2 * ATTEMPTS_MAX):  # An order needs up to two commands.
             await self._refresh(order)
-            plan, key = self._planner.plan(order, {}), ledger.next_key(order.reference)
+            plan = self._planner.plan(order, {})
             if plan.is_settled:
-                return job.settle(order, plan)
-            if not job.accepts(order, plan):
-                return None
+                self._job.settle(order, plan)
+                return
+            if not self._job.accepts(order, plan):
+                return
             try:
-                if plan.sale:
-                    call, rows = job.sale(plan.sale, key), order.of("sold")
-                else:
-                    call = job.taking_back(order, self._feasible(order, plan), key)
-                    rows = _causes(order, plan)
-                outcome = await self._outcome(call, await self._backend.begin(call, None))
-            except IdempotencyKeyReused:
+                await self._send_next_command(order, plan)
+            except IdempotencyKeyReused:  # Another import was faster.
                 continue
             except (AlreadyExists, QuantityExceeded):
-                await ledger.load_reversals(self._reversed_sales(order))
+                # The goods have come back meanwhile, perhaps under another reference.
+                await self._ledger.load_reversals(self._sales_to_reverse([order]))
             except _REJECTIONS as error:
-                is_unsupported = type(error) in (InvalidRequest, VersionMismatch) and not error.seq
-                if is_unsupported and not plan.sale and not self._backend.is_partitioned:
-                    text = "the servers cannot take back a part of a sale before release 0.3"
-                    error = type(error)(f"{text}: {error}")
-                return self._reject(order, plan, error)
-            else:
-                order.applied.update([row.line for row in rows if not outcome.replayed])
-        changing = InvalidRequest("this order keeps changing in the ledger; import it again")
-        return self._reject(order, Plan(), changing)
+                self._reject(order, plan, self._with_upgrade_hint(error, plan))
+                return
+        text = Message("this order keeps changing in the ledger; import it again")
+        self._reject(order, Plan(), InvalidRequest(text))
+
+    async def _send_next_command(self, order: Order, plan: Plan) -> None:
+        """Send the plan's sale or, if it has none, its returns, which need the seq of the sale."""
+        key = self._ledger.next_key(order.reference)
+        if plan.sale:
+            call = self._job.commands.sale(plan, key)
+            rows = order.of("sold")
+        else:
+            call = self._job.commands.taking_back(order, self._feasible(order, plan), key)
+            rows = _causes(order, plan)
+        outcome = await self._outcome(call, await self._backend.begin(call, None))
+        if not outcome.replayed:
+            order.applied.update(row.line for row in rows)
+
+    def _with_upgrade_hint(self, error: DistinvError, plan: Plan) -> DistinvError:
+        """Explain the error if old servers have not understood a partial reversal."""
+        # An error without a seq means that the command never reached the log.
+        is_unsupported = type(error) in (InvalidRequest, VersionMismatch) and not error.seq
+        was_reversal = not plan.sale and not self._backend.is_partitioned
+        if not is_unsupported or not was_reversal:
+            return error
+        text = Message(
+            "the servers cannot take back a part of a sale before release 0.3: {cause}",
+            cause=text_of(error),
+        )
+        return type(error)(text)
 
     def _feasible(self, order: Order, plan: Plan) -> Plan:
-        """Return the plan, with the goods received where their sale is not to be reversed.
-
-        Partitions cannot reverse. And an undo never reverses a command that reverses the import's
-        own sale, so such a command must do nothing else, not even move goods to another location.
-        """
-        names = [order.reference, *order.sales_named()]
-        sales = [each for name in names for each in self._ledger.balance(name).sold_by]
-        own = {each.seq for each in sales if each.import_id == self._job.import_id}
-        if all(each.seq in own and each.location == each.key[1] for each in plan.back):
-            own = set()
-        back = [
-            each._replace(seq=None) if self._backend.is_partitioned or each.seq in own else each
-            for each in plan.back
-        ]
-        return Plan(back=back, exhausted=plan.exhausted)
+        """Return the plan, changed to receive the goods whose sale must not be reversed."""
+        if self._backend.is_partitioned:  # Partitions cannot reverse.
+            return Plan(back=[back._replace(seq=None) for back in plan.back])
+        own_sales = set()
+        for reference in (order.reference, *order.sales_named()):
+            for sale in self._ledger.balance(reference).sold_by:
+                if sale.import_id == self._job.import_id:
+                    own_sales.add(sale.seq)
+        # An undo skips a command that reverses the import's own sale, because the two cancel out.
+        # Such a command must therefore do nothing else, not even move goods to another location.
+        if all(back.seq in own_sales and not back.changes_location for back in plan.back):
+            return plan
+        goods = [back._replace(seq=None) if back.seq in own_sales else back for back in plan.back]
+        return Plan(back=goods, exhausted=plan.exhausted)
 
     async def _outcome(self, call: Call[Accepted], begun: Any, attempt: int = 1) -> Accepted:
         """Wait for a command, and send it again while its outcome is unknown."""
@@ -310,24 +415,31 @@ class OrderBooking:
         return outcome
 
     def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
+        """Reject a whole order. A shortage is blamed on its lines, and any other error on all."""
         job = self._job
         if isinstance(error, InsufficientStock):
             job.reject_shortages(plan.sale, error.shortages)
         if job.tally.rejected.keys().isdisjoint(order.lines):
             for line in order.lines:
-                job.tally.reject(line, error.code, str(error))
+                job.tally.reject(line, error.code, text_of(error))
         job.reject_order(order)
 
 
 def _causes(order: Order, plan: Plan) -> list[ImportRow]:
-    """Return the rows because of which a plan takes goods back."""
-    if any(each.cause == "amended" for each in plan.back):
-        return order.of(*order.rows)
-    skus = {each.key[0] for each in plan.back}
+    """Return the rows to report as applied when a plan has taken goods back."""
+    if any(back.cause == "amended" for back in plan.back):
+        return order.of(*order.rows)  # The cause may be a missing line, so all rows stand for it.
+    skus = {back.sku for back in plan.back}
     return [row for row in order.of("cancelled", "returned", "return") if row.sku in skus]
 
 
-def _after_its_sales(place: dict[str, int], order: Order) -> tuple[int, bool]:
-    """Sort orders by their places, but each return right after the last sale that it names."""
-    sales = [(place.get(name, -1), True) for name in order.sales_named()]
-    return max([(place[order.reference], False), *sales])
+def _after_its_sales(places: dict[str, int], order: Order) -> tuple[int, int]:
+    """Return a sort key that keeps an order's place, unless it returns goods of a later sale.
+
+    Such a return moves to right after the last sale that it names.
+    """
+    own_place = places[order.reference]
+    last_sale = max([places.get(sale, -1) for sale in order.sales_named()], default=-1)
+    if last_sale >= own_place:
+        return last_sale, 1
+    return own_place, 0

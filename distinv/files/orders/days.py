@@ -6,6 +6,11 @@ import re
 from collections import Counter
 
 _TIME = re.compile(r"[ T,]*\d\d?:\d\d.*|[();]")
+"""Matches the time of day, and the characters that delimit a day in the ledger."""
+_WORD = re.compile(r"[^\W\d]+")
+_NUMBER = re.compile(r"\d+")
+_PADDING = re.compile(r"\b(20(?=\d\d\b)|)0*")
+"""Matches the leading zeros of a number, and the century of a year."""
 FIXED_DATE = re.compile(
     r"(order(ed)?|sales?|sold|purchased?|placed|receipt|bestell|auftrags|date|datum|of|on|at){2,}"
 )
@@ -14,11 +19,19 @@ _NOTED = re.compile(r"\(dated ([^()]+)\)")
 
 
 def day_of(date: object, statuses: dict[str, object]) -> str:
-    """Return the day of a line, followed by its statuses, or "" if it has no date."""
-    if not date or not re.search(r"\w", day := _TIME.sub("", str(date)[:40]).strip()):
+    """Return a line's day as in "1.3.2026; paid", or "" if the line has no usable date.
+
+    The date stays as written, because its format is unknown. The statuses follow, because some
+    shops change an order's date along with its status.
+    """
+    if not date:
         return ""
-    words = " ".join(re.findall(r"[^\W\d]+", str([*statuses.values()])[:80].lower()))
-    return f"{day}; {words}".removesuffix("; ") if day.isprintable() else ""
+    day = _TIME.sub("", str(date)[:40]).strip()
+    if not re.search(r"\w", day) or not day.isprintable():
+        return ""
+    status_text = str(list(statuses.values()))[:80].lower()
+    words = " ".join(_WORD.findall(status_text))
+    return f"{day}; {words}" if words else day
 
 
 def with_day(note: str, day: str) -> str:
@@ -29,12 +42,28 @@ def day_in(note: str) -> str:
     return found[1] if (found := _NOTED.search(note)) else ""
 
 
-def may_be_same_order(*noted: str, is_fixed: bool) -> bool:
-    """Compare two days, of which one may be missing or have been reformatted by a spreadsheet."""
-    days, _, statuses = zip(*[each.partition("; ") for each in noted], strict=True)
-    if len(set(statuses)) > 1 and not is_fixed:  # The date may be that of the latest status.
+def may_be_same_order(day: str, other_day: str, *, is_fixed: bool) -> bool:
+    """Compare two results of `day_of`. One may be empty, or reformatted by a spreadsheet.
+
+    `is_fixed` means that the file's dates do not change with the status.
+    """
+    date, _, statuses = day.partition("; ")
+    other_date, _, other_statuses = other_day.partition("; ")
+    if statuses != other_statuses and not is_fixed:  # The date may be that of the latest status.
         return True
-    if len({re.sub(r"[^\W\d]+", "a", re.sub(r"\d+", "0", day)) for day in days}) == 1:
-        return len({re.sub(r"\b(20(?=\d\d\b)|)0*", "", day) for day in days}) == 1
-    one, other = [Counter([int(at[-2:]) for at in re.findall(r"\d+", day)]) for day in days]
-    return one <= other or other <= one
+    if _format_of(date) == _format_of(other_date):
+        return _PADDING.sub("", date) == _PADDING.sub("", other_date)
+    # Another format may reorder the numbers, or lack one because it spells out the month.
+    numbers = _numbers_in(date)
+    other_numbers = _numbers_in(other_date)
+    return numbers <= other_numbers or other_numbers <= numbers
+
+
+def _format_of(date: str) -> str:
+    """Return the shape of a date, such as "0-a-0" for "17-Mar-26"."""
+    return _WORD.sub("a", _NUMBER.sub("0", date))
+
+
+def _numbers_in(date: str) -> Counter[int]:
+    """Return the numbers of a date by their last two digits, so that 2026 equals 26."""
+    return Counter([int(digits[-2:]) for digits in _NUMBER.findall(date)])

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.booking.tally import Tally
+from distinv.files.booking.tally import WITH_A_TOTAL, Tally
 from distinv.files.orders.days import day_of, with_day
-from distinv.files.orders.statuses import OrderStatuses, Place
+from distinv.files.orders.statuses import OrderStatuses
+from distinv.files.orders.verdicts import Place
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.corrections import INHERITED_CHARS
 from distinv.files.reading.first_pass import FirstPass
@@ -17,9 +20,12 @@ from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Row, Table
 from distinv.inventory.protocol.commands import Metadata, check_metadata
+from distinv.model import Question
 
 _TOTALS = ("returned_quantity", "cancelled_quantity")
 _MINUS = re.compile(r"(?<![eE])[-−(]")
+"""Matches a minus sign or an accountant's parenthesis, but not the sign of an exponent."""
+_CONTINUED = Message("lines without an order reference were added to the preceding order")
 
 
 class OrderPass(FirstPass):
@@ -39,81 +45,133 @@ class OrderPass(FirstPass):
         """For each order, the lines that have a status but no goods."""
         self.emptied: dict[str, list[ImportRow]] = {}
         """For each order, the lines without units. One without a SKU stands for the whole order."""
-        self._skips_no_code |= not table.is_json and not table.is_plain
+        if not table.is_json and not table.is_plain:
+            self._skips_no_code = True  # A shop's export lists fees and tips without a SKU.
         self._prefix = table.options.reference_prefix or ""
-        self._reference = self._day = ""
+        self._reference = ""
+        """The reference of the current line, which the next line may inherit."""
+        self._day = ""
         self._error: InvalidRequest | None = None
+        """The error in the current line."""
 
     def _take(self, row: Row) -> None:
-        values, table = row.values, self.table
-        if is_total(str(values.get("sku", "total"))) and is_total(str(values.get("reference", ""))):
-            self.tally.ignore(row.line, "with a total")
+        """Record a line's statuses, and spool its rows with the other rows of their order."""
+        values = row.values
+        has_no_item = "sku" not in values or is_total(str(values["sku"]))
+        if has_no_item and is_total(str(values.get("reference", ""))):
+            self.tally.ignore(row.line, WITH_A_TOTAL)
             return
-        place: Place = "line" if "sku" in values or "quantity" in values else "header"
-        previous = self._reference
+        previous_reference = self._reference
+        place = self._assign_to_order(row)
+        # Some exports date only the first line of each order.
+        if "date" in values or self._reference != previous_reference:
+            self._day = day_of(values.get("date"), values.get("status", {}))
+        if "location" in values:
+            self.has_locations = True
+        self._error = None
+        rows = self._parts_of(row)
+        is_negative = bool(rows) and _is_negative(rows[0])
+        status = self.statuses.add(self._reference, values, place, is_negative)
+        if rows and self._error is None:
+            self._spool_rows(rows, status)
+        else:
+            self._keep_without_units(row, status)
+
+    def _assign_to_order(self, row: Row) -> Place:
+        """Give a line its prefixed or inherited reference, and return its place in the order."""
+        values = row.values
         if "reference" in values:
             if self._prefix and values["reference"] != "":
                 values["reference"] = f"{self._prefix}{values['reference']}"
             self._reference = str(values["reference"])[:INHERITED_CHARS]
-        elif self._reference and not row.problem and not table.is_json:
-            values["reference"], place = self._reference, "continuation"
-            self.notes["lines without an order reference were added to the preceding order"] = None
-        reference, self._error = self._reference, None
-        if "date" in values or reference != previous:  # Only an order's first line may be dated.
-            self._day = day_of(values.get("date"), values.get("status", {}))
-        self.has_locations |= "location" in values
-        rows = self._parts_of(row)
-        is_negative = bool(rows) and (rows[0].quantity < 0 or bool(_MINUS.search(rows[0].written)))
-        status = self.statuses.add(reference, values, place, is_negative and not rows[0].column)
-        if self._error is not None or not rows:
-            sku, about = str(values.get("sku", "")), Metadata("", reference)
-            stub = ImportRow(row.line, sku, about=about, status=status)
-            if "reference" in values and (sku or "quantity" not in values):
-                self.emptied.setdefault(reference, []).append(stub)
-            if self._error and row.problem:  # The cells may be shifted, and with them the status.
-                self.reject(stub, self._error)
-            elif self._error:
-                self.unreadable.append((stub, self._error))
-            elif "status" in values or "cancelled" in values:
-                self.status_lines.setdefault(reference, []).append(row.line)
-            return
-        for each in rows:
-            if day := self._day:
-                each = replace(each, about=replace(each.about, note=with_day(each.about.note, day)))
-            part = self.references.setdefault(reference, len(self.references))
-            self._add(replace(each, status=status) if status else each, part)
+        elif self._reference and not row.problem and not self.table.is_json:
+            values["reference"] = self._reference
+            self.notes[_CONTINUED] = None
+            return "continuation"
+        return "line" if "sku" in values or "quantity" in values else "header"
+
+    def _spool_rows(self, rows: list[ImportRow], status: int) -> None:
+        """Spool a line's rows at their order's position, so that they are read back together."""
+        position = self.references.setdefault(self._reference, len(self.references))
+        for row in rows:
+            if self._day:
+                row = replace(
+                    row, about=replace(row.about, note=with_day(row.about.note, self._day))
+                )
+            if status:
+                row = replace(row, status=status)
+            self._add(row, position)
+
+    def _keep_without_units(self, row: Row, status: int) -> None:
+        """Remember a line without a usable quantity, because its status may still cancel a sale."""
+        values = row.values
+        reference = self._reference
+        sku = str(values.get("sku", ""))
+        stub = ImportRow(row.line, sku, about=Metadata(reference=reference), status=status)
+        # A quantity without a SKU is a charge or a mistake, and does not stand for the order.
+        if "reference" in values and (sku or "quantity" not in values):
+            self.emptied.setdefault(reference, []).append(stub)
+        if self._error and row.problem:  # The cells may be shifted, and with them the status.
+            self.reject(stub, self._error)
+        elif self._error:
+            self.unreadable.append((stub, self._error))
+        elif "status" in values or "cancelled" in values:
+            self.status_lines.setdefault(reference, []).append(row.line)
 
     def _parts_of(self, row: Row) -> list[ImportRow]:
-        """Read a line as one row for each of its quantities that is not 0."""
+        """Read a line as one row each for its ordered, returned and cancelled units, if any."""
         values = row.values
-        others = [at for at in _TOTALS if at in values and not is_blank(values[at])]
-        if others and is_blank(values.get("quantity")):
-            values["quantity"] = 0
-        rows = [] if (ordered := self._read_row(row)) is None else [ordered]
-        for column in others if self._error is None else ():
-            if other := self._read_row(Row(row.line, values | {"quantity": values[column]})):
-                rows.append(replace(other, column=column))
-        if rows and not is_blank(sale := values.get("sale_reference")):
-            sale = f"{self._prefix}{sale}"
-            try:
-                check_metadata(Metadata(reference=sale))
-            except InvalidRequest as error:
-                self._error = error
-            else:
-                self.sales.add(sale)
-            rows = [replace(each, sale=sale) for each in rows]
+        totals = [column for column in _TOTALS if column in values and not is_blank(values[column])]
+        if totals and is_blank(values.get("quantity")):
+            values["quantity"] = 0  # A line that only reports a return needs no ordered quantity.
+        ordered = self._read_row(row)
+        rows = [] if ordered is None else [ordered]
+        if self._error is None:
+            for column in totals:
+                total = self._read_row(Row(row.line, values | {"quantity": values[column]}))
+                if total is not None:
+                    rows.append(replace(total, column=column))
+        if rows and not is_blank(values.get("sale_reference")):
+            return self._with_sale(rows, f"{self._prefix}{values['sale_reference']}")
         return rows
 
+    def _with_sale(self, rows: list[ImportRow], sale: str) -> list[ImportRow]:
+        """Link rows to the sale that they return, and remember to look it up in the ledger."""
+        try:
+            check_metadata(Metadata(reference=sale))
+        except InvalidRequest as error:
+            self._error = error
+        else:
+            self.sales.add(sale)
+        return [replace(row, sale=sale) for row in rows]
+
     def _parse(self, row: Row) -> ImportRow:
+        """Parse a line, which needs a reference so that later imports can recognize its order."""
         parsed = super()._parse(row)
         if not parsed.about.reference:
-            raise InvalidRequest("the order reference is missing; enter it in the reference column")
+            raise InvalidRequest(
+                Message("the order reference is missing; enter it in the reference column")
+            )
         return parsed
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
-        self._error = error.with_traceback(None)
+        """Hold a line's error back, because it does not matter if the order turns out unsold."""
+        self._error = error.with_traceback(None)  # A traceback would keep its frames in memory.
+
+    def ask(self, reference: str, lines: Iterable[int], question: Question) -> None:
+        """Reject lines that need an answer, and with them the rest of their order."""
+        for line in lines:
+            self.tally.reject(line, InvalidRequest.code, question)
+        self.tally.invalid_orders.add(reference)
 
     def reject(self, row: ImportRow, error: InvalidRequest) -> None:
         """Reject a line, and with it the rest of its order."""
         self.tally.reject_for(row.line, error)
         self.tally.invalid_orders.add(row.about.reference)
+
+
+def _is_negative(row: ImportRow) -> bool:
+    """Return whether an ordered quantity is negative, even if its text is not parsed yet."""
+    if row.column:
+        return False  # The sign of a returned or cancelled quantity means nothing.
+    return row.quantity < 0 or bool(_MINUS.search(row.written))

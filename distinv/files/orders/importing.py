@@ -1,18 +1,21 @@
-"""State of an import of orders: it turns the spooled rows into orders, and plans into commands."""
+"""State of an import of orders: turn the spooled rows into orders, and tally their outcomes.
+
+Each line gets a role. A `cancelled` or `returned` line is an ordered line that is no longer sold,
+whereas a `return` line reports goods coming back. `skip` and `void` lines are sales and returns
+that did not take place. The role None means that the user must explain a status.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import chain, groupby
+from itertools import groupby
 
 from attrs import evolve
 from msgspec.structs import replace
 
-from distinv.api import calls
-from distinv.api.calls import Call
+from distinv._util.messages import Message, text_of
 from distinv.errors import (
     InvalidLocation,
     InvalidQuantity,
@@ -20,36 +23,31 @@ from distinv.errors import (
     PermissionDenied,
     TooManyLines,
 )
-from distinv.files.booking.importing import BATCH_BYTES, Import
-from distinv.files.booking.marks import note_of_import
+from distinv.files.booking.importing import Import
 from distinv.files.checking.names import Problem
 from distinv.files.checking.preview import Key, key_of
-from distinv.files.orders.balance import by_sku
+from distinv.files.orders.commands import OrderCommands
 from distinv.files.orders.first_pass import OrderPass
-from distinv.files.orders.ledger import AMENDED, CANCELLED, order_key
-from distinv.files.orders.plan import ORDERED, UNSOLD, Order, Plan, TakeBack, sale_named, units_of
-from distinv.files.orders.statuses import Role, Verdict, doubt_about, status_question
-from distinv.files.questions import answer
+from distinv.files.orders.order import (
+    ORDERED,
+    UNSOLD,
+    EmptiedLine,
+    Order,
+    Plan,
+    earliest_time,
+    sale_named,
+)
+from distinv.files.orders.repetitions import Repetitions
+from distinv.files.orders.verdicts import Role, Verdict, doubt_about
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import ImportRow, NothingToDo
-from distinv.files.words import TOTALS, is_cancellation, status_key
-from distinv.inventory.protocol.commands import (
-    NO_METADATA,
-    Adjust,
-    LineRow,
-    Metadata,
-    Operation,
-    Receive,
-    Reverse,
-    ReverseLines,
-)
-from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import ImportReport, LevelChange, Question
+from distinv.files.words import TOTALS, status_key
+from distinv.inventory.protocol.rules import is_text
+from distinv.model import ImportReport, LevelChange
 
-_CHARGE = "with a total, a shipping charge or a fee"
-_STAYS_BACK = "orders whose goods have come back were not sold again"
+_CHARGE = Message("with a total, a shipping charge or a fee")
+_STAYS_BACK = Message("orders whose goods have come back were not sold again")
 _PREFIX_CHARS = 100
 
 
@@ -59,21 +57,32 @@ class OrderImport(Import):
     first_pass: OrderPass
 
     def _first_pass(self) -> FirstPass:
+        """Check the prefix, and create a reader that groups the lines by order."""
         self.prefix = self._table.options.reference_prefix or ""
         if not is_text(self.prefix, _PREFIX_CHARS, 0):
             raise InvalidRequest(
-                f"reference_prefix must be a string of at most {_PREFIX_CHARS} characters"
+                Message(
+                    "reference_prefix must be a string of at most {limit} characters",
+                    limit=_PREFIX_CHARS,
+                )
             )
-        self._problems: tuple[Mapping[str, Problem], Mapping[str, Problem]] = {}, {}
-        first = OrderPass(self._table, self.kind, self.tally, self._spool)
-        self.statuses = first.statuses
-        return first
+        self._item_problems: Mapping[str, Problem] = {}
+        self._location_problems: Mapping[str, Problem] = {}
+        self.commands = OrderCommands(self.import_id, self.kind)
+        first_pass = OrderPass(self._table, self.kind, self.tally, self._spool)
+        self.statuses = first_pass.statuses
+        return first_pass
 
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
-        # An order that was booked before may name an item that has been deleted since.
-        self._problems = items, locations
+        """Only remember the problems, until it is clear which orders need a command.
+
+        An order that was booked before may name an item that has been deleted since.
+        """
+        self._item_problems = items
+        self._location_problems = locations
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
+        """Return the report, including how each status was treated."""
         report = super().report(changes, dry_run=dry_run)
         return evolve(report, statuses=self.statuses.counts())
 
@@ -81,179 +90,167 @@ class OrderImport(Import):
 
     def references(self) -> set[str]:
         """Return the references of the file's orders, and of the sales that they may return."""
-        first = self.first_pass
-        marked = {sale_named(name, "", self.prefix) for name in first.references}
-        return {*first.references, *first.emptied, *first.sales, *marked} - {""}
+        found = self.first_pass
+        # A reference such as `17-R` implies the sale 17.
+        implied_sales = {sale_named(reference, "", self.prefix) for reference in found.references}
+        return {*found.references, *found.emptied, *found.sales, *implied_sales} - {""}
 
     def orders(self) -> Iterator[Order]:
         """Yield the valid orders, and reject or ignore all other lines. Call this only once."""
-        first, tally = self.first_pass, self.tally
-        for row, error in first.unreadable:
-            self.statuses.uses[verdict := self.statuses.judge(row)] += 1
-            if verdict.role == "charge" or (self._is_charge(row) and not self._is_item(row)):
-                tally.ignore(row.line, _CHARGE)
-            elif verdict.role in ("skip", "cancelled", "returned", "void"):
-                tally.ignore(row.line, UNSOLD)
-            else:
-                first.reject(row, error)
-        first.unreadable.clear()
-        groups = groupby(self._spool, lambda row: row.about.reference)
-        empty = [(name, ()) for name in first.emptied if name not in first.references]
-        for reference, rows in chain(groups, empty):
-            order = self._order_of(reference, list(rows))
-            if reference in tally.invalid_orders:
-                self.reject_names(order)
+        self._settle_unreadable_lines()
+        for reference, rows in self._rows_by_order():
+            order = self._order_of(reference, rows)
+            if reference in self.tally.invalid_orders:
+                self._reject_wrong_names(order)
                 self.reject_order(order)
             elif order.rows or order.emptied:
                 yield order
 
+    def _settle_unreadable_lines(self) -> None:
+        """Reject the lines that could not be parsed, unless they are charges or are not sold."""
+        for row, error in self.first_pass.unreadable:
+            verdict = self.statuses.judge(row)
+            self.statuses.uses[verdict] += 1
+            if verdict.role == "charge" or (self._is_charge(row) and not self._is_item(row)):
+                self.tally.ignore(row.line, _CHARGE)
+            elif verdict.role in ("skip", "cancelled", "returned", "void"):
+                self.tally.ignore(row.line, UNSOLD)
+            else:
+                self.first_pass.reject(row, error)
+        self.first_pass.unreadable.clear()
+
+    def _rows_by_order(self) -> Iterator[tuple[str, list[ImportRow]]]:
+        """Yield each reference with its rows. An order without any may still cancel a sale."""
+        for reference, rows in groupby(self._spool, lambda row: row.about.reference):
+            yield reference, list(rows)
+        for reference in self.first_pass.emptied:
+            if reference not in self.first_pass.references:
+                yield reference, []
+
     def _order_of(self, reference: str, rows: Sequence[ImportRow]) -> Order:
-        order, statuses = Order(reference, {}, self.prefix), self.statuses
-        verdicts: dict[int, Verdict] = {}
-        known: dict[str, set[Role]] = {}
+        """Build an order from its rows, and settle the lines that may describe the same units."""
+        order = Order(reference, {}, self.prefix)
         for row in self.first_pass.emptied.get(reference, ()):
-            order.emptied.append((statuses.judge(row).role, row))
-        for line, group in groupby(rows, lambda row: row.line):
-            first, *others = group
-            verdict = verdicts[line] = statuses.judge(first)
-            statuses.uses[verdict] += 1
-            role, cause = verdict.role, verdict.cause
-            if first.sku in self._problems[0] and (role == "charge" or self._is_label(first, rows)):
-                self.tally.ignore(line, _CHARGE)
-                continue
-            if role is None and cause.meaning == "cancelled" and not first.sale:
-                # Both readings of this negative line agree if its sale is cancelled too.
-                known = known or self._roles_by_sku(rows)
-                role = "void" if known.get(first.sku, known[""]) == {"cancelled"} else None
-            if role is None or role == "charge":
-                self.ask(order, [line], doubt_about(cause))
-                continue
-            if verdict.is_returned_sale and not order.sale_of(first):
-                role, cause = "returned", cause._replace(is_answered=True)
-                verdicts[line] = verdict._replace(cause=cause)
-            if role in ("skip", "void") and not cause.is_answered:
-                order.causes[role] = min(cause, order.causes.get(role, cause), key=str)
-            try:
-                self._add(order, role, [first, *others])
-            except NothingToDo as nothing:
-                self.tally.ignore(line, str(nothing))
-                order.emptied.append((role, first))
-            except InvalidRequest as error:
-                if role in ("sold", "return"):
-                    self.first_pass.reject(first, error)
-                else:
-                    self.tally.ignore(line, UNSOLD)
+            order.emptied.append(EmptiedLine(self.statuses.judge(row).role, row))
+        verdicts = self._add_lines(order, rows)
+        repetitions = Repetitions(self.first_pass, order, verdicts)
         if any(row.status != rows[0].status for row in rows):
-            self._find_repeated_lines(order, verdicts)
+            repetitions.settle_repeated_lines()
         if order.of("returned", "cancelled"):
-            self._find_undoing_lines(order, verdicts)
-        order.occurred_us = _time_of(order.of(*ORDERED)) or _time_of(order.of("return"))
+            repetitions.settle_undoing_lines()
+        order.occurred_us = earliest_time(order.of(*ORDERED)) or earliest_time(order.of("return"))
         return order
 
-    def _roles_by_sku(self, rows: Sequence[ImportRow]) -> dict[str, set[Role]]:
-        """Return the clear roles of each item's lines, and under "" those of all lines."""
-        found: dict[str, set[Role]] = {"": set()}
+    def _add_lines(self, order: Order, rows: Sequence[ImportRow]) -> dict[int, Verdict]:
+        """Add each line to the order in its role, or ask about it. Return the verdicts by line."""
+        verdicts: dict[int, Verdict] = {}
+        cancelled_skus: set[str] | None = None  # Few orders need this.
+        for line, group in groupby(rows, lambda row: row.line):
+            line_rows = list(group)
+            row = line_rows[0]
+            verdict = self.statuses.judge(row)
+            self.statuses.uses[verdict] += 1
+            role = verdict.role
+            if row.sku in self._item_problems and (role == "charge" or self._is_label(row, rows)):
+                self.tally.ignore(line, _CHARGE)
+                continue
+            if role is None and verdict.cause.meaning == "cancelled" and not row.sale:
+                # This negative line cancels a sale, or is a cancelled return. Both readings agree
+                # if its sale is cancelled too.
+                if cancelled_skus is None:
+                    cancelled_skus = self._cancelled_skus(rows)
+                if row.sku in cancelled_skus:
+                    role = "void"
+            if role is None or role == "charge":  # A charge with a real item's SKU is unclear too.
+                self.first_pass.ask(order.reference, [line], doubt_about(verdict.cause))
+                continue
+            if verdict.is_returned_sale and not order.sale_of(row):
+                # The user's answer "return" describes the state of this sale, not a separate line.
+                role = "returned"
+                verdict = verdict._replace(cause=verdict.cause._replace(is_answered=True))
+            verdicts[line] = verdict
+            self._add_line(order, role, verdict, line_rows)
+        return verdicts
+
+    def _cancelled_skus(self, rows: Sequence[ImportRow]) -> set[str]:
+        """Return the items of an order whose lines with a clear role are all cancelled.
+
+        An item without such a line follows the order as a whole.
+        """
+        roles_by_sku: dict[str, set[Role]] = {}
+        all_roles: set[Role] = set()
         for row in rows:
             if role := self.statuses.judge(row).role:
-                for sku in (row.sku, ""):
-                    found.setdefault(sku, set()).add(role)
-        return found
+                roles_by_sku.setdefault(row.sku, set()).add(role)
+                all_roles.add(role)
+        return {row.sku for row in rows if roles_by_sku.get(row.sku, all_roles) == {"cancelled"}}
 
-    def _add(self, order: Order, role: Role, rows: Sequence[ImportRow]) -> None:
-        """Add the quantities of one line to an order. Raises InvalidRequest or NothingToDo."""
-        if len(rows) == 1 and role == "sold" and not rows[0].column:
-            order.rows.setdefault(role, []).append(self._converted(rows[0]))
-            return
-        parts = {}
+    def _add_line(
+        self, order: Order, role: Role, verdict: Verdict, rows: Sequence[ImportRow]
+    ) -> None:
+        """Add the rows of one line. A wrong quantity is an error only if it would be booked."""
+        first = rows[0]
+        if role in ("skip", "void") and not verdict.cause.is_answered:
+            # The import asks about this status if the ledger contradicts it. Taking the minimum
+            # makes the question independent of the sequence of the lines.
+            order.causes[role] = min(verdict.cause, order.causes.get(role, verdict.cause), key=str)
+        try:
+            if role == "sold" and len(rows) == 1 and not first.column:  # The usual case.
+                order.add(role, self._converted(first))
+            else:
+                for row_role, row in self._rows_by_role(role, verdict, rows).items():
+                    order.add(row_role, row)
+        except NothingToDo as nothing:
+            self.tally.ignore(first.line, text_of(nothing))
+            order.emptied.append(EmptiedLine(role, first))
+        except InvalidRequest as error:
+            if role in ("sold", "return"):
+                self.first_pass.reject(first, error)
+            else:
+                self.tally.ignore(first.line, UNSOLD)
+
+    def _rows_by_role(
+        self, role: Role, verdict: Verdict, rows: Sequence[ImportRow]
+    ) -> dict[Role, ImportRow]:
+        """Choose among a line's ordered, returned and cancelled quantities, and make them positive.
+
+        Raises InvalidRequest, or NothingToDo if no units remain.
+        """
+        by_column = {}
         for row in rows:
             with suppress(NothingToDo):
                 row = self._converted(row)
-                parts[row.column] = replace(row, quantity=abs(row.quantity))
-        found: dict[Role, ImportRow | None] = {role: parts.get("")}
-        ordered, returned = parts.get(""), parts.get("returned_quantity")
-        if role == "return" and self.statuses.judge(rows[0]).line.counts_returns:
-            found = {role: returned}
-        elif role == "sold":
-            cancelled = parts.get("cancelled_quantity")
-            found |= {"return": returned, "cancelled": cancelled}
-            gone = sum([row.quantity for row in (returned, cancelled) if row])
-            if ordered and gone > ordered.quantity:
-                raise InvalidQuantity(
-                    f"more units of {ordered.sku!r} are returned or cancelled than were ordered; "
-                    "correct the quantities"
-                )
-            if ordered and cancelled:
-                found["sold"] = replace(ordered, quantity=ordered.quantity - cancelled.quantity)
-        if not (kept := {role: row for role, row in found.items() if row and row.quantity}):
-            raise NothingToDo("with a quantity of 0")
-        for role, row in kept.items():
-            order.rows.setdefault(role, []).append(row)
-
-    def _find_repeated_lines(self, order: Order, verdicts: Mapping[int, Verdict]) -> None:
-        """Find the items that are listed under several statuses, as in a log of status changes."""
-        if (choice := self._table.options.repeated_lines) == "add":
-            return
-        items: dict[tuple[Role | None, str], dict[object, list[ImportRow]]] = {}
-        for row in order.of("sold", "return", "returned", "cancelled"):
-            verdict = verdicts[row.line]
-            if verdict.role != "cancelled" or choice == "once":
-                # A line that inherits several statuses from one column may have any of them.
-                is_mixed = len({at.column for at in verdict.statuses}) < len(verdict.statuses)
-                stage = row.line if is_mixed else self.statuses.stage_of(verdict)
-                items.setdefault((verdict.role, row.sku), {}).setdefault(stage, []).append(row)
-        repeated: set[ImportRow] = set()
-        for (_, sku), stages in items.items():
-            if len(stages) == 1:
-                continue
-            kept, *others = sorted(stages.values(), key=_progress)
-            is_comparable = all(units_of(at).keys() <= units_of(kept).keys() for at in others)
-            if choice == "once" and is_comparable:
-                repeated.update(*others)
-            else:
-                lines = sorted({row.line for rows in stages.values() for row in rows})
-                self.ask(order, lines, _repeated_question(order, sku, is_comparable))
-        for line in sorted({row.line for row in repeated}):
-            self.tally.ignore(line, "repeating a line under another status")
-        order.drop(repeated)
-
-    def _find_undoing_lines(self, order: Order, verdicts: Mapping[int, Verdict]) -> None:
-        """Find the returned or cancelled lines that may undo a sale in another line."""
-        sold, cancelled = units_of(order.of("sold")), units_of(order.of("cancelled"))
-        skus, is_log = by_sku(sold), self._table.options.repeated_lines == "once"
-        labels = {"return": "subtract its units", "cancel": "sell the others in full"}
-        returns = [row for row in order.of("returned") if row.sku in skus or row.sale]
-        unsure = [row for row in returns if not row.sale]
-        for row in [at for at in order.of("cancelled") if verdicts[at.line].role == "cancelled"]:
-            key, is_type = key_of(row), is_cancellation(verdicts[row.line].cause.name)
-            is_beside_sale = sold[key] and (is_type or is_log or sold[key] == cancelled[key])
-            if is_beside_sale or (is_type and order.sale_of(row)):
-                unsure.append(row)
-        for row in unsure:
-            if not (cause := verdicts[row.line].cause).is_answered:
-                text = (
-                    f"cannot tell whether the line of order {order.reference!r} with the status "
-                    f"{cause.name!r} takes back units that another line has sold"
-                )
-                self.ask(order, [row.line], status_question(cause, text, **labels))
-        if returns:
-            order.drop(set(returns))
-            order.rows.setdefault("return", []).extend(returns)
+                by_column[row.column or "quantity"] = replace(row, quantity=abs(row.quantity))
+        if role == "sold":
+            by_role = _split_sold_line(by_column)
+        elif role == "return" and verdict.line.counts_returns:
+            by_role = {role: by_column.get("returned_quantity")}
+        else:
+            by_role = {role: by_column.get("quantity")}
+        with_units = {role: row for role, row in by_role.items() if row and row.quantity}
+        if not with_units:
+            raise NothingToDo(Message("with a quantity of 0"))
+        return with_units
 
     def _is_item(self, row: ImportRow) -> bool:
+        """Return whether the row's SKU exists in the inventory."""
         return self._names.items.get(row.sku) is not None
 
     def _is_charge(self, row: ImportRow) -> bool:
+        """Return whether the row's SKU is a word for a charge, such as "Shipping"."""
         return self._table.meaning_of(status_key(row.sku)) == "charge"
 
-    def _is_label(self, row: ImportRow, order: Sequence[ImportRow]) -> bool:
-        """Return whether an unknown SKU is the label of a total or of a charge."""
+    def _is_label(self, row: ImportRow, order_rows: Sequence[ImportRow]) -> bool:
+        """Return whether an unknown SKU is the label of a total or a charge, and not a mistake."""
         if not is_total(row.sku):
             return self._is_charge(row)
-        # A line that has only a quantity gets this label too, but may have lost its SKU instead.
+        # The reader calls a line with only a quantity "Total", but it may have lost its SKU.
         is_supplied = row.sku == "Total" and self.statuses.judge(row).line.place == "continuation"
-        if is_supplied or not (self._is_charge(row) or row.sku.casefold() in TOTALS):
-            return row.quantity in (_sum_of(order), *self._totals)
-        return True
+        is_exact_word = self._is_charge(row) or row.sku.casefold() in TOTALS
+        if is_exact_word and not is_supplied:
+            return True
+        # A doubtful label counts only if its quantity is the sum of the order or of the file.
+        return row.quantity in (_sum_of(order_rows), *self._totals)
 
     @cached_property
     def _totals(self) -> tuple[int, int]:
@@ -263,46 +260,60 @@ class OrderImport(Import):
 
     # --- outcomes -------------------------------------------------------------------------------
 
-    def ask(self, order: Order, lines: Iterable[int], question: Question) -> None:
-        for line in lines:
-            self.tally.reject(line, InvalidRequest.code, question)
-        self.tally.invalid_orders.add(order.reference)
-
     def reject_order(self, order: Order) -> None:
         """Reject all lines of an order, so that the file of rejected lines has the whole order."""
-        text = "this order has an error in another line; correct that line first"
+        text = Message("this order has an error in another line; correct that line first")
         for line in [*order.lines, *self.first_pass.status_lines.get(order.reference, ())]:
             self.tally.reject(line, InvalidRequest.code, text)
 
-    def reject_names(self, order: Order) -> bool:
-        """Reject the lines that name a wrong item or location. Return whether there are any."""
-        (items, locations), found = self._problems, False
-        for row in order.of("sold", "return") if items or locations else ():
-            if problem := items.get(row.sku) or locations.get(row.location):
+    def _reject_wrong_names(self, order: Order) -> bool:
+        """Reject the sales and returns with a wrong item or location. Return whether any has."""
+        if not self._item_problems and not self._location_problems:
+            return False
+        has_wrong_name = False
+        for row in order.of("sold", "return"):
+            problem = self._item_problems.get(row.sku) or self._location_problems.get(row.location)
+            if problem:
                 self.tally.reject(row.line, *problem)
-                found = True
-        return found
+                has_wrong_name = True
+        return has_wrong_name
 
     def accepts(self, order: Order, plan: Plan) -> bool:
         """Return whether the plan can be sent, and otherwise reject the order."""
-        tally, count = self.tally, len(self.tally.rejected)
-        if not self.reject_names(order) and plan.question is not None:
-            self.ask(order, order.lines, plan.question)
-        if plan.back and self._claims is not None and not self._claims.may("receive"):
-            for row in [each.row for each in plan.back if each.seq is None and each.row]:
-                tally.reject(row.line, PermissionDenied.code, self._claims.lacks("receive"))
-        for row in plan.sale if self._names.unsellable else ():
-            if row.location in self._names.unsellable:
-                text = (
-                    f"location {row.location!r} is not sellable; choose another location for "
-                    "this order"
+        rejected_before = len(self.tally.rejected)
+        has_wrong_name = self._reject_wrong_names(order)
+        # A mistyped SKU makes an order look changed, so the question would mislead.
+        if plan.question is not None and not has_wrong_name:
+            self.first_pass.ask(order.reference, order.lines, plan.question)
+        self._reject_forbidden_returns(plan)
+        self._reject_unsellable(plan)
+        if size_error := self.commands.size_error(plan):
+            for row in plan.sale:
+                self.tally.reject(row.line, TooManyLines.code, size_error)
+        if len(self.tally.rejected) == rejected_before:
+            return True
+        self.reject_order(order)
+        return False
+
+    def _reject_forbidden_returns(self, plan: Plan) -> None:
+        """Reject the returns without a sale to reverse, if the caller may not receive goods."""
+        if self._claims is None or self._claims.may("receive"):
+            return
+        for back in plan.back:
+            if back.seq is None and back.row:
+                self.tally.reject(
+                    back.row.line, PermissionDenied.code, self._claims.lacks("receive")
                 )
-                tally.reject(row.line, InvalidLocation.code, text)
-        for row in plan.sale if (too_long := self._size_error(plan.sale)) else ():
-            tally.reject(row.line, TooManyLines.code, too_long)
-        if len(tally.rejected) > count:
-            self.reject_order(order)
-        return len(tally.rejected) == count
+
+    def _reject_unsellable(self, plan: Plan) -> None:
+        """Reject the lines that would sell from a location such as a quarantine."""
+        for row in plan.sale:
+            if row.location in self._names.unsellable:
+                text = Message(
+                    "location {location!r} is not sellable; choose another location for this order",
+                    location=row.location,
+                )
+                self.tally.reject(row.line, InvalidLocation.code, text)
 
     def simulate_plans(self, plans: Iterable[tuple[Order, Plan]]) -> None:
         """Add plans to the preview. Reject the orders for which stock is short."""
@@ -311,7 +322,7 @@ class OrderImport(Import):
                 self.reject_shortages(plan.sale, shortages)
                 self.reject_order(order)
             elif plan.back:
-                self.preview.simulate(moved_back(plan))
+                self.preview.simulate(plan.moved_back())
 
     def settle(self, order: Order, plan: Plan) -> None:
         """Count the lines of an order that needs no further command."""
@@ -324,105 +335,40 @@ class OrderImport(Import):
             elif line in plan.ignored:
                 self.tally.ignore(line, plan.ignored[line])
             else:
-                self.tally.replayed += 1
-
-    # --- commands -------------------------------------------------------------------------------
-
-    def sale(self, rows: Sequence[ImportRow], key: str | None) -> Call[Accepted]:
-        """Build the command that sells the rows of one order."""
-        common = Metadata(note=note_of_import(self.import_id), occurred=_time_of(rows))
-        if any(row.about.note for row in rows):  # An undo finds the command by its note.
-            rows = [replace(row, about=self._marked(row.about)) for row in rows]
-        operations = [operation for operation, _ in self.kind.ops(rows, common)]
-        return calls.together(operations, key)
-
-    def taking_back(self, order: Order, plan: Plan, key: str) -> Call[Accepted]:
-        """Build the command that takes goods back."""
-        groups: dict[tuple[int | None, str | None, Metadata], list[TakeBack]] = {}
-        for each in plan.back:
-            # Cancelled goods never left, so a count since the sale has already included them.
-            reason = "returned" if each.cause.startswith("return") else "correction"
-            about = each.row.about if each.row else NO_METADATA
-            note = AMENDED if each.cause == "amended" else about.note
-            about = self._marked(Metadata(reason, order.reference, note, about.occurred))
-            seq = each.seq
-            is_moved = seq is None or each.location != each.key[1]
-            groups.setdefault((seq, each.location if is_moved else None, about), []).append(each)
-        operations: list[Operation] = []
-        uses = Counter([seq for seq, _, _ in groups])
-        for (seq, location, about), group in groups.items():
-            if seq is None:
-                lines = tuple([LineRow(each.key[0], each.quantity) for each in group])
-                operations.append(Receive(lines, group[0].location, about))
-            elif seq in plan.exhausted and uses[seq] == 1 and location is None:
-                operations.append(Reverse(seq, about))  # Servers of every release know this.
-            else:
-                lines = tuple([LineRow(at.key[0], at.quantity, at.key[1]) for at in group])
-                operations.append(ReverseLines(seq, lines, location, about=about))
-        return calls.together(operations, key)
+                self.tally.replayed += 1  # The ledger already had this line.
 
     def level_of(self, order: Order) -> Key | None:
-        """Return a level of a cancelled order, if its item and its location exist."""
-        rows = [*order.of("cancelled", "returned"), *[row for _, row in order.emptied]]
-        known = [at for at in rows if self._is_item(at) and at.location not in self._problems[1]]
-        return min(map(key_of, known), default=None)
-
-    def cancelling(self, levels: Mapping[str, Key]) -> Call[Accepted]:
-        """Build the command that records unsold orders as cancelled, with ledger entries of 0."""
-        operations: list[Operation] = []
-        for reference, (sku, location) in levels.items():
-            about = self._marked(Metadata("correction", reference, CANCELLED))
-            operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about))
-        return calls.together(operations, order_key("", [self.import_id, *levels]))
-
-    def _marked(self, about: Metadata) -> Metadata:
-        return replace(about, note=note_of_import(self.import_id, about.note))
-
-    def _size_error(self, rows: Sequence[ImportRow]) -> str:
-        """Return an error message if the order is too large for one command, or "" if it fits."""
-        if len(rows) > LIMITS.lines_per_command:
-            return (
-                f"an order can have at most {LIMITS.lines_per_command} lines; split it into "
-                "several orders"
-            )
-        if sum([row.size_bytes for row in rows]) > BATCH_BYTES:  # Smaller orders always fit.
-            try:
-                self.sale(rows, "k" * LIMITS.key_chars).encode()
-            except TooManyLines:
-                return (
-                    f"this order exceeds the limit of {LIMITS.batch_bytes} bytes; shorten its notes"
-                )
-        return ""
+        """Choose a level for the entry that records a cancelled order, if it names a valid one."""
+        rows = order.of("cancelled", "returned") + [line.row for line in order.emptied]
+        levels = [
+            key_of(row)
+            for row in rows
+            if self._is_item(row) and row.location not in self._location_problems
+        ]
+        return min(levels, default=None)
 
 
-def moved_back(plan: Plan) -> list[ImportRow]:
-    """Return the goods that a plan takes back, as rows that sell a negative quantity."""
-    return [ImportRow(0, each.key[0], each.location, -each.quantity) for each in plan.back]
+def _split_sold_line(by_column: Mapping[str, ImportRow]) -> dict[Role, ImportRow | None]:
+    """Give each quantity of a sold line its role. Raises InvalidQuantity if they conflict.
 
-
-def _progress(rows: Sequence[ImportRow]) -> tuple[object, ...]:
-    """Sort the listings of an item: first by the most units ordered, then by the most back."""
-    units = Counter[str]()
-    for row in rows:
-        units[row.column] += row.quantity
-    ordered = units[""] + units["cancelled_quantity"]
-    times = sorted([row.about.occurred_at_us or 0 for row in rows])
-    return -ordered, -units.total(), units[""], times, sorted(units_of(rows).items())
-
-
-def _repeated_question(order: Order, sku: str, is_comparable: bool) -> Question:
-    text = f"order {order.reference!r} lists {sku!r} under several statuses"
-    add = answer("add up such lines", repeated_lines="add")
-    if not is_comparable:
-        text += " and locations; if these are the same units, delete all but one of the lines"
-        return Question("repeated_line", "location", text, (add,))
-    once = answer("count the units once, as in a log of status changes", repeated_lines="once")
-    return Question("repeated_line", "", f"{text}, which may be the same units", (once, add))
-
-
-def _time_of(rows: Iterable[ImportRow]) -> int | None:
-    return min(filter(None, [row.about.occurred_at_us for row in rows]), default=None)
+    Cancelled units never left, so they reduce the sale. Returned ones are sold and come back.
+    """
+    sold = by_column.get("quantity")
+    returned = by_column.get("returned_quantity")
+    cancelled = by_column.get("cancelled_quantity")
+    units_back = sum([row.quantity for row in (returned, cancelled) if row])
+    if sold and units_back > sold.quantity:
+        text = Message(
+            "more units of {sku!r} are returned or cancelled than were ordered; correct the "
+            "quantities",
+            sku=sold.sku,
+        )
+        raise InvalidQuantity(text)
+    if sold and cancelled:
+        sold = replace(sold, quantity=sold.quantity - cancelled.quantity)
+    return {"sold": sold, "return": returned, "cancelled": cancelled}
 
 
 def _sum_of(rows: Iterable[ImportRow]) -> int:
+    """Add up the ordered quantities as a line with a total would, leaving out other totals."""
     return sum([row.quantity for row in rows if not row.column and not is_total(row.sku)])

@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from sys import intern
-from typing import Any
+from typing import Any, NamedTuple
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
@@ -27,11 +27,18 @@ from distinv.files.booking.marks import (
     undo_reference,
 )
 from distinv.files.checking.preview import Key
-from distinv.files.orders.balance import Balance, Movement, Part, after_undo
+from distinv.files.orders.balance import Balance, Coverage
 from distinv.files.orders.days import day_in
+from distinv.files.orders.reversals import Chains, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS, PartlyReversed, Reversed
+from distinv.inventory.protocol.history import (
+    KIND_NAMES,
+    SALE_KINDS,
+    PartlyReversed,
+    Reversed,
+)
+from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import LedgerEntry, Page, Reservation
 
@@ -41,7 +48,7 @@ CANCELLED = "order cancelled"
 """Start of the note of an entry of 0 units, which records that an unsold order was cancelled."""
 LOOKUPS_PER_PAGE = 50
 """Number of lookups by reference that take about as long as reading a full page of the ledger."""
-_NUMBER = re.compile(r"(#?)([0-9]+)((?:\.0)?)")
+_NUMBER = re.compile(r"(?P<prefix>#?)(?P<digits>[0-9]+)(?P<suffix>(?:\.0)?)")
 """Matches a reference in the forms between which spreadsheets and other programs convert."""
 _RECENT_ENTRIES = 200
 _FORMS_MAX = 3
@@ -60,96 +67,139 @@ def order_key(reference: str, state: Iterable[object] = ()) -> str:
     return ORDER_KEY + sha256(repr((reference, *state)).encode()).hexdigest()[:32]
 
 
+class _NumberForm(NamedTuple):
+    """A way to write an order number, such as `#17`, `0017` or `17.0`."""
+
+    prefix: str
+    width: int
+    """The number of digits including leading zeros, or 0 without padding."""
+    suffix: str
+
+
 class OrderLedger:
-    def __init__(self, backend: Backend) -> None:
+    """The booked movements of a file's orders.
+
+    A ledger entry does not say which command a reversal reverses, so reversals are also read from
+    the history. Partitions have no common history, and there the entries must do.
+    """
+
+    def __init__(self, backend: Backend, *, has_locations: bool) -> None:
         self._backend = backend
+        self._has_locations = has_locations
+        """Whether the file names locations."""
         self._entries: dict[str, list[Movement]] = {}
-        self._commands: dict[int, list[Movement]] = {}
-        """The sales and reversals of the commands that have been read from the history."""
-        self._reversals: dict[int, list[Movement]] = {}
-        """The reversals among them, by the seq that they reverse."""
+        """The sales, returns and reversals under each reference, the oldest first."""
+        self._chains = Chains()
         self._imports: set[str] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
-        self._undone_imports: set[str] = set()
         self._cancellations: dict[str, set[str]] = {}
         """The imports that have recorded an unsold order as cancelled, by reference."""
-        self._forms: list[tuple[str, int, str]] = []
-        """The ways in which recent sales write their numbers: prefix, padded width and suffix."""
+        self._forms: list[_NumberForm] = []
+        """The ways in which recent sales write their numbers."""
         self._archived_to = 0
         self._begins_us: int | None = None
+        """Time of the oldest entry that is not archived, if known."""
         self.reservations: dict[str, dict[int, Reservation]] = {}
         """The open reservations of each order. If there is an archive, also the ended ones."""
         self._keys: dict[Key, Key] = {}
-        """One shared copy of each level's key."""
+        """One shared copy of each level's key, to save memory."""
 
     # --- reading --------------------------------------------------------------------------------
 
     async def load(self, references: Collection[str]) -> None:
-        """Read the entries with these references."""
+        """Read all that is booked under these references, or under other spellings of them."""
         backend = self._backend
-        first = await backend.query_page(lambda at: query_builders.ledger(after=at, limit=1), None)
-        self._archived_to = first.archived_to
+        oldest = await backend.query_page(
+            lambda cursor: query_builders.ledger(after=cursor, limit=1), None
+        )
+        self._archived_to = oldest.archived_to
         if not backend.is_partitioned:
-            self._begins_us = min([time_us_of(entry.at) for entry in first], default=None)
-            latest = query_builders.ledger(limit=_RECENT_ENTRIES, newest_first=True)
-            sales = [at for at in await backend.query(latest) if at.kind in _SALES]
-            numbers = filter(None, [_NUMBER.fullmatch(at.reference or "") for at in sales])
-            forms = Counter([(at[1], len(at[2]) * (at[2][0] == "0"), at[3]) for at in numbers])
-            self._forms = [form for form, _ in forms.most_common(_FORMS_MAX)]
-            references = {*references, *[at for each in references for at in self._spelled(each)]}
+            self._begins_us = min([time_us_of(entry.at) for entry in oldest], default=None)
+            self._forms = await self._recent_number_forms()
+            spellings = [other for reference in references for other in self._spelled(reference)]
+            references = {*references, *spellings}
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
         await self._load_reservations(references)
-        await self._load_entries(references, first.as_of - first.archived_to)
-        # Other references may have reversed a return, or what an undo has left of a sale.
-        await self.load_reversals(
-            (min(each.target or each.seq, found[0].seq), sku)
-            for found in self._entries.values()
-            for each in found
-            if each.kind != "sale" or each.import_id in self._undone_imports
-            for sku, _ in each.deltas
-        )
+        await self._load_entries(references, command_count=oldest.as_of - oldest.archived_to)
+        await self.load_reversals(self._possibly_reversed())
 
-    async def _load_entries(self, references: Collection[str], commands: int) -> None:
+    async def _recent_number_forms(self) -> list[_NumberForm]:
+        """Find the usual spellings of order numbers, so that only those need to be looked up."""
+        latest = query_builders.ledger(limit=_RECENT_ENTRIES, newest_first=True)
+        forms: Counter[_NumberForm] = Counter()
+        for entry in await self._backend.query(latest):
+            number = _NUMBER.fullmatch(entry.reference or "")
+            if number and entry.kind in _SALES:
+                width = len(number["digits"]) if number["digits"].startswith("0") else 0
+                forms[_NumberForm(number["prefix"], width, number["suffix"])] += 1
+        return [form for form, _ in forms.most_common(_FORMS_MAX)]
+
+    def _possibly_reversed(self) -> Iterable[tuple[int, str]]:
+        """Yield a seq and a SKU from which to search for reversals under other references.
+
+        These may have reversed a return, or what an undo has left of a sale. Ordinary sales are too
+        many, and are searched only when a plan takes them back.
+        """
+        for movements in self._entries.values():
+            for movement in movements:
+                if movement.kind != "sale" or movement.import_id in self._chains.undone_imports:
+                    since = min(movement.target or movement.seq, movements[0].seq)
+                    for sku, _ in movement.deltas:
+                        yield since, sku
+
+    async def _load_entries(self, references: Collection[str], command_count: int) -> None:
         """Scan the ledger if that is cheaper than looking up each reference."""
-        pages = len(references) // LOOKUPS_PER_PAGE
-        if pages and commands <= pages * LIMITS.page_rows:
+        pages_left = len(references) // LOOKUPS_PER_PAGE
+        if pages_left and command_count <= pages_left * LIMITS.page_rows:
             async for page in self._pages(query_builders.ledger):
-                await self._add([each for each in page if each.reference in references])
+                await self._add([entry for entry in page if entry.reference in references])
                 if page.next is None:
-                    return await self._load_undos()
-                if not (pages := pages - 1):
-                    break
-        return await self.refresh(references)
+                    await self._load_undos()
+                    return
+                pages_left -= 1
+                if not pages_left:
+                    break  # The commands have so many entries that lookups are cheaper after all.
+        await self.refresh(references)
 
-    async def _load_reservations(self, references: Collection[str], **only: str) -> None:
+    async def _load_reservations(self, references: Collection[str], **filters: str) -> None:
+        """Read the orders' open reservations, whose units an import must not sell as well."""
+        # With an archive, all states are read, because an ended reservation reveals old parcels.
+        states = [None] if self.has_archive else _OPEN
         listing = query_builders.list_reservations
-        for state in [None] if self._archived_to else _OPEN:
+        for state in states:
             with suppress(InvalidRequest, VersionMismatch):  # Older servers have no backorders.
-                async for page in self._pages(listing, state=state, **only):
-                    for each in [each for each in page if each.reference in references]:
-                        self.reservations.setdefault(each.reference, {})[each.id] = each
+                async for page in self._pages(listing, state=state, **filters):
+                    for reservation in page:
+                        if reservation.reference in references:
+                            by_id = self.reservations.setdefault(reservation.reference, {})
+                            by_id[reservation.id] = reservation
 
     async def load_reversals(self, sales: Iterable[tuple[int, str]]) -> None:
         """Find the reversals, under any reference, of the sales with these seqs and SKUs."""
-        for sku, since in {sku: seq for seq, sku in sorted(sales, reverse=True)}.items():
+        # One search per item is enough, from its earliest sale on.
+        earliest = {sku: seq for seq, sku in sorted(sales, reverse=True)}
+        for sku, since in earliest.items():
             await self._read_reversals(sku=sku, since=max(since, self._archived_to + 1))
         await self._load_undos()
 
     async def _load_undos(self) -> None:
+        """Read the undo of each newly found import, which is not under the orders' references."""
         while self._imports:
             import_id = self._imports.pop()
             if import_id and await self._read_reversals(reference=undo_reference(import_id)):
-                self._undone_imports.add(import_id)
+                self._chains.undone_imports.add(import_id)
 
     async def _read_reversals(self, **filters: Any) -> bool:
         """Read the reversals among some ledger entries. Return whether there are any entries."""
-        found = False
-        if not self._backend.is_partitioned:
-            async for page in self._pages(query_builders.ledger, **filters):
-                found |= bool(page)
-                for seq in [each.seq for each in page if each.kind == "reverse"]:
-                    await self._read_command(seq)
-        return found
+        if self._backend.is_partitioned:
+            return False
+        has_entries = False
+        async for page in self._pages(query_builders.ledger, **filters):
+            for entry in page:
+                has_entries = True
+                if entry.kind == "reverse":
+                    await self._read_command(entry.seq)
+        return has_entries
 
     async def refresh(self, references: Iterable[str]) -> None:
         """Read the entries with these references again."""
@@ -167,159 +217,216 @@ class OrderLedger:
         return paging.pages(self._backend, partial(listing, **filters))
 
     async def _add(self, entries: Iterable[LedgerEntry]) -> None:
-        for each in entries:
-            name, note, key = each.reference or "", each.note or "", (each.sku, each.location)
-            import_id, is_sale = import_in_note(note), each.kind in _SALES
+        """Record the entries that sell, return or cancel an order, and skip all others."""
+        for entry in entries:
+            reference = entry.reference or ""
+            note = entry.note or ""
+            import_id = import_in_note(note)
             self._imports.add(import_id)
-            if each.kind == "adjust" and note.startswith(CANCELLED):
-                self._cancellations.setdefault(name, set()).add(import_id)
-            is_return = each.reason == "returned" or (import_id and each.reason == "correction")
-            if not (is_sale or each.kind == "reverse" or (each.kind == "receive" and is_return)):
-                continue
-            found, stamp = self._entries.setdefault(name, []), (each.seq, time_us_of(each.at))
-            if each.kind == "reverse" and not self._backend.is_partitioned:
-                read = await self._read_command(each.seq)
-                own = [at for at in read if at.target and at.reference == name]
-                found += [at for at in own if at not in found]
-                continue
-            last = found[-1] if is_sale and found and found[-1].kind == "sale" else None
-            if last is None or (last.seq, last.time_us) != stamp:
-                occurred = None if each.occurred_at is None else time_us_of(each.occurred_at)
-                about = Metadata(each.reason, name, note, occurred)
-                found.append(last := _movement(*stamp, about, import_id, is_sale=is_sale))
-                last.is_parcel = each.kind == "fulfill" and not import_id
-                # Earlier releases named the import only in the key if the rows had their own notes.
-                if note and not import_id and not self._backend.is_partitioned:
-                    for same in await self._read_command(each.seq):
-                        last.import_id = same.import_id
-            last.deltas[self._keys.setdefault(key, key)] += each.delta
+            if entry.kind == "adjust" and note.startswith(CANCELLED):
+                self._cancellations.setdefault(reference, set()).add(import_id)
+            elif entry.kind == "reverse" and not self._backend.is_partitioned:
+                await self._add_reversals(reference, entry.seq)
+            elif _is_sale_or_return(entry, import_id):
+                await self._add_line(reference, entry, import_id)
+
+    async def _add_reversals(self, reference: str, seq: int) -> None:
+        """Add a command's reversals to an order, once, however many entries they have."""
+        movements = self._entries.setdefault(reference, [])
+        for movement in await self._read_command(seq):
+            if movement.target and movement.reference == reference and movement not in movements:
+                movements.append(movement)
+
+    async def _add_line(self, reference: str, entry: LedgerEntry, import_id: str) -> None:
+        """Add an entry to an order. The entries of one sale form a single movement."""
+        movements = self._entries.setdefault(reference, [])
+        if not movements or not _continues_sale(entry, movements[-1]):
+            occurred_us = None if entry.occurred_at is None else time_us_of(entry.occurred_at)
+            about = Metadata(entry.reason, reference, entry.note or "", occurred_us)
+            movement = _movement(
+                entry.seq, time_us_of(entry.at), about, import_id, is_sale=entry.kind in _SALES
+            )
+            movement.is_parcel = entry.kind == "fulfill" and not import_id
+            # Earlier releases named the import only in the key if the rows had their own notes.
+            if entry.note and not import_id and not self._backend.is_partitioned:
+                for same in await self._read_command(entry.seq):
+                    movement.import_id = same.import_id
+            movements.append(movement)
+        level = entry.sku, entry.location
+        movements[-1].deltas[self._keys.setdefault(level, level)] += entry.delta
 
     async def _read_command(self, seq: int) -> list[Movement]:
-        """Read a command and those that it reverses, which its ledger entries do not name."""
-        if seq in self._commands or seq <= self._archived_to:
-            return self._commands.get(seq, [])
-        found = self._commands[seq] = []
-        for row in (await self._backend.query(query_builders.command_at(seq))).rows:
-            self._imports.add(import_id := import_of(row))
-            for effect, restores in with_restoring(effects_of(row)):
-                subject, is_sale = effect.subject, effect.kind in SALE_KINDS
-                each = _movement(seq, row.time_us, effect.about, import_id, is_sale=is_sale)
-                for line in effect.lines:
-                    each.deltas[line.sku, line.location] += line.delta
-                if isinstance(subject, PartlyReversed):
-                    each.totals = Counter({at[:2]: abs(at[2]) for at in sorted(subject.lines)})
-                if isinstance(subject, Reversed | PartlyReversed) and effect.lines:
-                    each.target, each.restores = subject.seq, restores
-                    self._reversals.setdefault(subject.seq, []).append(each)
-                if each.target or is_sale:
-                    found.append(each)
-        for target in [each.target for each in found if each.kind != "undo"]:
-            await self._read_command(target)
-        return found
+        """Return a command's sales and reversals, and also read the commands that it reverses."""
+        chains = self._chains
+        if seq in chains.commands or seq <= self._archived_to:
+            return chains.commands.get(seq, [])
+        movements: list[Movement] = []
+        chains.commands[seq] = movements
+        history = await self._backend.query(query_builders.command_at(seq))
+        for row in history.rows:
+            import_id = import_of(row)
+            self._imports.add(import_id)
+            movements += _sales_and_reversals(row, import_id)
+        for movement in movements:
+            if movement.target:
+                chains.reversals.setdefault(movement.target, []).append(movement)
+        for movement in movements:
+            # An undo reverses a whole import, most of which may not concern this file.
+            if movement.target and movement.kind != "undo":
+                await self._read_command(movement.target)
+        return movements
 
     # --- results --------------------------------------------------------------------------------
 
     def has(self, reference: str) -> bool:
+        """Return whether an order has any movement or reservation."""
         return reference in self._entries or reference in self.reservations
 
     def is_cancelled(self, reference: str) -> bool:
         """Return whether an import has found the order cancelled before any had sold it."""
-        return bool(self._cancellations.get(reference, set()) - self._undone_imports)
+        return bool(self._cancellations.get(reference, set()) - self._chains.undone_imports)
 
     def respellings(self, reference: str) -> list[str]:
         """Return the booked references that write the same number differently, such as `0017`."""
-        return [each for each in self._spelled(reference) if each in self._entries]
+        return [other for other in self._spelled(reference) if other in self._entries]
 
     def _spelled(self, reference: str) -> list[str]:
-        if not self._forms or not (found := _NUMBER.fullmatch(reference)):
+        """Return the other ways in which recent sales would have written this order number."""
+        number = _NUMBER.fullmatch(reference)
+        if number is None:
             return []
-        digits = found[2].lstrip("0")
-        names = [start + digits.zfill(width) + end for start, width, end in self._forms]
-        return [name for name in names if name != reference]
+        digits = number["digits"].lstrip("0")
+        spellings = [form.prefix + digits.zfill(form.width) + form.suffix for form in self._forms]
+        return [spelling for spelling in spellings if spelling != reference]
 
-    def has_only_sale(self, reference: str, units: Counter[Key], when: tuple[object, str]) -> bool:
-        """Return whether exactly this sale, and nothing else, has been booked for an order."""
-        if len(found := self._entries.get(reference, [])) != 1 or found[0].seq in self._reversals:
-            return False
-        return -found[0].deltas == units and (found[0].occurred_us, found[0].day) == when
+    def only_movement(self, reference: str) -> Movement | None:
+        """Return an order's movement if it has exactly one, of which nothing was reversed."""
+        movements = self._entries.get(reference, [])
+        if len(movements) != 1 or movements[0].seq in self._chains.reversals:
+            return None
+        return movements[0]
+
+    @property
+    def has_archive(self) -> bool:
+        """Whether old history has been archived, so that the ledger may lack booked orders."""
+        return self._archived_to > 0
 
     def may_be_archived(self, occurred_us: int | None) -> bool:
         """Return whether the archived history could contain an event of this time."""
-        is_later = occurred_us is not None and occurred_us > (self._begins_us or occurred_us)
-        return self._archived_to > 0 and not is_later
+        if not self.has_archive:
+            return False
+        if occurred_us is None or not self._begins_us:
+            return True
+        return occurred_us <= self._begins_us
 
     def next_key(self, reference: str) -> str:
-        found = self._entries.get(reference, ())
-        seqs = {seq for each in found for seq in (each.seq, each.target)}
-        undos = [at.seq for seq in seqs for at in self._reversals.get(seq, ()) if at.kind == "undo"]
+        """Return the key for an order's next command. Each movement or undo changes the key."""
+        movements = self._entries.get(reference, ())
         # With partitions, a seq alone does not identify a command.
-        stamps = sorted({(each.seq, each.time_us) for each in found})
-        return order_key(reference, [*stamps, *sorted(undos)])
+        stamps = sorted({(movement.seq, movement.time_us) for movement in movements})
+        seqs = {movement.seq for movement in movements}
+        targets = {movement.target for movement in movements}
+        undo_seqs = []
+        for seq in seqs | targets:
+            for reversal in self._chains.reversals.get(seq, ()):
+                if reversal.kind == "undo":
+                    undo_seqs.append(reversal.seq)
+        return order_key(reference, [*stamps, *sorted(undo_seqs)])
 
     def balance(self, reference: str) -> Balance:
-        found, balance = self._entries.get(reference, []), Balance()
-        parts: list[Part] = []
-        rest: dict[Movement, Counter[Key]] = {}
-        for each in found:
-            if each in rest:
-                continue
-            if sales := [at for at in self._commands.get(each.target, ()) if -at.deltas]:
-                others = [part for sale in sales for part in self._follow(sale, reference, rest)]
-                parts += [at for at in others if at.movement in found and not at.is_out]
-            elif each.kind == "sale" or not -each.deltas:  # A delivery may have the same number.
-                parts += self._follow(each, reference, rest)
-        balance.add(reference, parts)
-        sales, shipped = [each for each in found if each.kind == "sale"], Counter[Key]()
+        """Compute an order's balance from what has been loaded. The caller may change it."""
+        balance = Balance(self._has_locations, self._coverage(reference))
+        balance.add(reference, self._chains.parts_of(reference, self._entries.get(reference, [])))
         for reservation in self.reservations.get(reference, {}).values():
-            for line in reservation.fulfilled:
-                shipped[line.sku, line.location or ""] += line.quantity
-            for line in reservation.lines if reservation.state in _OPEN else ():
-                balance.open[line.sku] += line.quantity
-        # Any sale may be a later parcel, except the one with which an import began the order.
-        is_continued = sales and sales[0].is_amendment
-        if self._archived_to and (is_continued or not (sales and sales[0].import_id)):
-            is_cut = (
-                shipped - sum([-each.deltas for each in sales], Counter[Key]())
-                or any(0 < each.target <= self._archived_to and +each.deltas for each in found)
-                or (is_continued and reference not in self.reservations)
-            )
-            is_near = sales and not shipped and self.may_be_archived(sales[0].time_us - _PARCELS_US)
-            balance.history = "cut" if is_cut else "near" if is_near else "unsure"
+            if reservation.state in _OPEN:
+                for line in reservation.lines:
+                    balance.open[line.sku] += line.quantity
         return balance
 
-    def _follow(self, first: Movement, name: str, rest: dict[Movement, Counter[Key]]) -> list[Part]:
-        """Apply all later reversals to a movement of an order, and return the parts in effect.
+    def _coverage(self, reference: str) -> Coverage:
+        """Judge whether the ledger has the `whole` order, or the archive has `cut` a part off."""
+        if not self.has_archive:
+            return "whole"
+        sales = [
+            movement for movement in self._entries.get(reference, []) if movement.kind == "sale"
+        ]
+        # Any sale may be a later parcel, except the one with which an import began the order.
+        if sales and sales[0].import_id and not sales[0].is_amendment:
+            return "whole"
+        if self._has_archived_sale(reference, sales):
+            return "cut"
+        # Without a reservation that lists the parcels, an earlier one would leave no trace.
+        is_untracked = sales and not self._fulfilled(reference)
+        if is_untracked and self.may_be_archived(sales[0].time_us - _PARCELS_US):
+            return "near"
+        return "unsure"
 
-        `rest` has the changes of each reversal that no part accounts for yet.
-        """
-        parts = [Part(first, bool(-first.deltas), -first.deltas or +first.deltas)]
-        reversals = [*self._reversals.get(first.seq, ())]
-        for each in reversals:
-            reversals += [at for at in self._reversals.get(each.seq, ()) if at not in reversals]
-        for each in sorted(reversals, key=lambda each: each.seq):
-            for part in [part for part in parts if part.movement.seq == each.target]:
-                if each.reference in ("", name) or not self._is_for_another(each, part):
-                    parts.append(part.reverse(each, rest.setdefault(each, each.deltas.copy())))
-        parts = [part for part in parts if not part.restores]
-        if not parts[0].is_out:
-            return [part for part in parts if not part.is_out]
-        if first.import_id in self._undone_imports or first.kind == "undo":
-            after_undo(parts[0], parts[1:])
-        return [part for part in parts if part.units]
+    def _has_archived_sale(self, reference: str, sales: list[Movement]) -> bool:
+        """Return whether there is proof of a sale besides the `sales` that the ledger has."""
+        sold = sum([sale.outgoing for sale in sales], Counter[Key]())
+        if self._fulfilled(reference) - sold:
+            return True  # The reservations have shipped more.
+        for movement in self._entries.get(reference, []):
+            if 0 < movement.target <= self._archived_to and movement.incoming:
+                return True  # Goods of an archived command have come back.
+        # An amendment always follows a sale or a reservation.
+        return bool(sales) and sales[0].is_amendment and reference not in self.reservations
 
-    def _is_for_another(self, reversal: Movement, part: Part) -> bool:
-        """Return whether a reversal concerns another order that shares a command with a part."""
-        shared = [at for at in self._commands.get(reversal.target, ()) if -at.deltas & part.units]
-        if part.parent and reversal.import_id:
-            return len(shared) > 1 and reversal.reference != part.parent.movement.reference
-        return reversal.reference in {at.reference for at in shared} - {part.movement.reference}
+    def _fulfilled(self, reference: str) -> Counter[Key]:
+        """Return the units that an order's reservations have shipped, archived or not."""
+        units: Counter[Key] = Counter()
+        for reservation in self.reservations.get(reference, {}).values():
+            for line in reservation.fulfilled:
+                units[line.sku, line.location or ""] += line.quantity
+        return units
+
+
+def _is_sale_or_return(entry: LedgerEntry, import_id: str) -> bool:
+    """Return whether an entry belongs to an order, unlike a delivery with the same number."""
+    if entry.kind != "receive":
+        return entry.kind in _SALES or entry.kind == "reverse"
+    # An import receives cancelled goods as a correction where it cannot reverse their sale.
+    return entry.reason == "returned" or (bool(import_id) and entry.reason == "correction")
+
+
+def _continues_sale(entry: LedgerEntry, movement: Movement) -> bool:
+    """Return whether an entry is a further line of a sale. Partitions can have equal seqs."""
+    if entry.kind not in _SALES or movement.kind != "sale":
+        return False
+    return entry.seq == movement.seq and time_us_of(entry.at) == movement.time_us
+
+
+def _sales_and_reversals(row: HistoryRow, import_id: str) -> Iterable[Movement]:
+    """Yield a movement for each operation of a command that sells or reverses goods."""
+    for effect, restores in with_restoring(effects_of(row)):
+        is_sale = effect.kind in SALE_KINDS
+        movement = _movement(row.seq, row.time_us, effect.about, import_id, is_sale=is_sale)
+        for line in effect.lines:
+            movement.deltas[line.sku, line.location] += line.delta
+        target = effect.subject
+        if isinstance(target, PartlyReversed):
+            totals = {(sku, location): abs(units) for sku, location, units in sorted(target.lines)}
+            movement.totals = Counter(totals)
+        # A reversal without lines only restates the totals of a restored command.
+        if isinstance(target, Reversed | PartlyReversed) and effect.lines:
+            movement.target = target.seq
+            movement.restores = restores
+        if movement.target or is_sale:
+            yield movement
 
 
 def _movement(
     seq: int, time_us: int, about: Metadata, import_id: str, *, is_sale: bool
 ) -> Movement:
-    kind: Any = "cancellation" if import_id and about.reason == "correction" else "return"
-    if is_sale or about.reference.startswith(undo_reference("")):
-        kind = "sale" if is_sale else "undo"
+    """Classify an operation, and return its movement without any lines yet."""
+    kind: MovementKind
+    if is_sale:
+        kind = "sale"
+    elif about.reference.startswith(undo_reference("")):
+        kind = "undo"
+    elif import_id and about.reason == "correction":
+        kind = "cancellation"
+    else:
+        kind = "return"
     marks = intern(import_id), about.note.startswith(AMENDED), intern(day_in(about.note))
     return Movement(seq, time_us, kind, about.reference, about.occurred_at_us, *marks)

@@ -10,26 +10,21 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cached_property, lru_cache
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any
 
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.questions import answer
+from distinv.files.orders.verdicts import LineFacts, Place, Status, StatusCell, Verdict, verdict_of
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES, flag_key, is_cancellation, scope_of, status_key
 from distinv.layout import Meaning
-from distinv.model import Question, StatusCount, StatusMeaning
+from distinv.model import StatusCount, StatusMeaning
 
 STATUSES_MAX = 1_000
 """Maximum number of different statuses in a file."""
 
-Role: TypeAlias = Literal["sold", "skip", "cancelled", "returned", "return", "void", "charge"]
-"""A `cancelled` or `returned` line is no longer sold. A `return` line reports goods coming back,
-and a `void` line is a return that did not take place.
-"""
-Place: TypeAlias = Literal["line", "continuation", "header"]
-"""A continuation has no reference of its own, and a header has neither a SKU nor a quantity."""
 
 _DATE = re.compile(
     r"(?=.*[1-9])(\d{1,4}[-./]\d\d?[-./]\d{1,4}([ T,].*)?|\d{5,}(\.\d+)?"
@@ -37,58 +32,26 @@ _DATE = re.compile(
 )
 """Matches a date in digits, as a spreadsheet's serial number, or with the name of a month."""
 _NO_DATE = re.compile(r"0[-0:. ]*")
-_YES, _NO = YES | {"y", "j", "x", "t", "1.0"}, NO | {"n", "f", "0.0", "nee", "não", "nie", "nej"}
+"""Matches a placeholder such as `0000-00-00`."""
+_YES = YES | {"y", "j", "x", "t", "1.0"}
+_NO = NO | {"n", "f", "0.0", "nee", "não", "nie", "nej"}
 _ANSWERS: dict[str, Meaning] = {
     "sold": "sold",
     "skip": "skip",
     "cancel": "cancelled",
     "return": "return",
 }
-_REPORTED: dict[str | None, Any] = {meaning: word for word, meaning in _ANSWERS.items()}
-_REPORTED |= {"returned": "return", "void": "skip", "charge": "skip"}
-
-
-class _Cell(NamedTuple):
-    heading: str
-    text: str
-    """The status. Every date is replaced by "date", so that there are few different cells."""
-    is_cancellation: bool
-
-
-class _Line(NamedTuple):
-    """Everything about a line that bears on its role."""
-
-    cells: tuple[_Cell, ...]
-    place: Place
-    is_negative: bool
-    counts_returns: bool
-    """Whether the line states how many of its units came back."""
-
-
-class Status(NamedTuple):
-    name: str
-    """The key that selects this status in the `statuses` option."""
-    meaning: Meaning | None
-    is_answered: bool = False
-    is_state: bool = False
-    """Whether an unknown word stands among the states of orders, and not among types of lines."""
-    column: str = ""
-    is_total: bool = False
-    """Whether the status takes back the whole line, whatever its returned quantity says."""
-
-
-class Verdict(NamedTuple):
-    role: Role | None
-    """The role of the line, or None if the user must explain `cause`."""
-    cause: Status
-    statuses: tuple[Status, ...]
-    line: _Line
-
-    @property
-    def is_returned_sale(self) -> bool:
-        """Whether a line that the user calls a return is the sale itself."""
-        has_units = self.line.is_negative or self.line.counts_returns
-        return self.role == "return" and not has_units and any(at.is_state for at in self.statuses)
+"""The meaning of each value of the `statuses` option."""
+_REPORTED: dict[str | None, StatusMeaning] = {
+    "sold": "sold",
+    "skip": "skip",
+    "void": "skip",
+    "charge": "skip",
+    "cancelled": "cancel",
+    "return": "return",
+    "returned": "return",
+}
+"""The report's word for each meaning or role that decides what is booked."""
 
 
 class OrderStatuses:
@@ -99,14 +62,21 @@ class OrderStatuses:
         self._answers: dict[str, Meaning] = {}
         for name, word in (table.options.statuses or {}).items():
             if word not in _ANSWERS:
-                raise InvalidRequest(
-                    f"the order status {name!r:.60} must mean one of {', '.join(_ANSWERS)}, not "
-                    f"{word!r:.60}"
+                text = Message(
+                    "the order status {name!r:.60} must mean one of {choices}, not {word!r:.60}",
+                    name=name,
+                    choices=", ".join(_ANSWERS),
+                    word=word,
                 )
+                raise InvalidRequest(text)
             self._answers[name.strip().casefold()] = _ANSWERS[word]
-        self._is_system, self._meaning_of = table.layout.grouped, table.meaning_of
-        self._numbers: dict[_Line, int] = {}
-        self._lines: list[_Line] = []
+        self._is_system = table.layout.grouped
+        """Whether the file is from a known system, which states an order's status only once."""
+        self._meaning_of = table.meaning_of
+        self._lines: list[LineFacts] = []
+        """The distinct lines. A spooled row holds only its index in this list."""
+        self._numbers: dict[LineFacts, int] = {}
+        """The index of each of them."""
         self._headings: dict[str, set[str]] = {}
         """The columns in which each status occurs."""
         self._orders: dict[str, tuple[int, ...]] = {}
@@ -118,207 +88,209 @@ class OrderStatuses:
     def add(self, reference: str, values: Mapping[str, Any], place: Place, negative: bool) -> int:
         """Record a line, and return a number that it shares with all lines of the same statuses."""
         counts_returns = "returned_quantity" in values and not is_blank(values["returned_quantity"])
-        cells = [
-            _cell(heading, str(value).strip()[:100], role)
-            for role in ("status", "cancelled")
-            for heading, value in values.get(role, {}).items()
-        ]
-        line = _Line(tuple(filter(None, cells)), place, negative, counts_returns)
+        cells = []
+        for role in ("status", "cancelled"):
+            for heading, value in values.get(role, {}).items():
+                if cell := _cell(heading, str(value).strip()[:100], role):
+                    cells.append(cell)
+        line = LineFacts(tuple(cells), place, negative, counts_returns)
         if line not in self._numbers:
-            self._numbers[line] = len(self._lines)
-            self._lines.append(line)
-            for cell in line.cells:
-                self._headings.setdefault(cell.text.casefold(), set()).add(cell.heading)
-                if len(self._headings) > STATUSES_MAX:
-                    raise InvalidRequest(
-                        f"the file has more than {STATUSES_MAX:,} different statuses; check "
-                        f"whether column {cell.heading!r:.60} really holds statuses"
-                    )
-        number, known = self._numbers[line], self._orders.get(reference, ())
+            self._register(line)
+        number = self._numbers[line]
+        known = self._orders.get(reference, ())
+        # Two copies are enough to show that a status is repeated within the order.
         if known.count(number) < 2 and len(known) < STATUSES_MAX:
             self._orders[reference] = tuple(sorted([*known, number]))
         return number
 
+    def _register(self, line: LineFacts) -> None:
+        """Number a new kind of line. Raises InvalidRequest if a column seems to hold free text."""
+        self._numbers[line] = len(self._lines)
+        self._lines.append(line)
+        for cell in line.cells:
+            self._headings.setdefault(cell.text.casefold(), set()).add(cell.heading)
+            if len(self._headings) > STATUSES_MAX:
+                text = Message(
+                    "the file has more than {limit:,} different statuses; check whether column "
+                    "{heading!r:.60} really holds statuses",
+                    limit=STATUSES_MAX,
+                    heading=cell.heading,
+                )
+                raise InvalidRequest(text)
+
     def judge(self, row: ImportRow) -> Verdict:
-        key = self._orders[row.about.reference], row.status
-        if (verdict := self._verdicts.get(key)) is None:
-            line, order = self._lines[row.status], [self._lines[each] for each in key[0]]
-            statuses = [*map(self._status_of, line.cells), *self._inherited(line, order)]
-            is_typed = any(each.meaning in ("return", "refund") for each in statuses)
-            if is_typed or line.is_negative:
-                statuses = [self._on_return(each, line, is_typed=is_typed) for each in statuses]
-            verdict = self._verdicts[key] = _verdict(tuple(dict.fromkeys(statuses)), line)
+        """Return a row's verdict, which is cached because most orders have the same statuses."""
+        numbers = self._orders[row.about.reference]
+        verdict = self._verdicts.get((numbers, row.status))
+        if verdict is None:
+            order = [self._lines[number] for number in numbers]
+            verdict = self._judge_line(self._lines[row.status], order)
+            self._verdicts[numbers, row.status] = verdict
         return verdict
+
+    def _judge_line(self, line: LineFacts, order: list[LineFacts]) -> Verdict:
+        """Judge a line by its own statuses, and by those that it inherits from its order."""
+        statuses = [self._status_of(cell) for cell in line.cells]
+        statuses += self._inherited(line, order)
+        has_return_type = any(status.meaning in ("return", "refund") for status in statuses)
+        if has_return_type or line.is_negative:
+            statuses = [self._on_return(status, line, has_return_type) for status in statuses]
+        return verdict_of(tuple(dict.fromkeys(statuses)), line)
 
     def stage_of(self, verdict: Verdict) -> tuple[str, ...]:
         """Return the statuses that would tell a line from its repetition in a log of changes."""
-        # The exports of known systems are not logs, but several of them may have been joined.
-        found = [
-            at for at in verdict.statuses if not self._is_system or scope_of(at.column) != "line"
-        ]
-        return tuple(sorted([each.name for each in found]))
+        statuses = list(verdict.statuses)
+        if self._is_system:
+            # Such an export is not a log, so lines with different statuses are different goods.
+            # Several exports may have been joined, though, which shows in the order's status.
+            statuses = [status for status in statuses if scope_of(status.column) != "line"]
+        return tuple(sorted([status.name for status in statuses]))
 
     def counts(self) -> tuple[StatusCount, ...]:
-        """Return the statuses of the judged lines, the most frequent first."""
+        """Return the statuses of the judged lines for the report, the most frequent first."""
         lines: Counter[tuple[str, StatusMeaning | None]] = Counter()
         for verdict, count in self.uses.items():
-            for each in verdict.statuses:
-                # A status that decides nothing by itself is listed with the line's treatment.
-                own = _REPORTED.get(each.meaning)
-                lines[each.name, own or _REPORTED.get(verdict.role)] += count
-        ranked = sorted(lines.items(), key=lambda each: (-each[1], each[0][0], each[0][1] or ""))
-        return tuple([StatusCount(name, count, meaning) for (name, meaning), count in ranked])
+            for status in verdict.statuses:
+                # A status that decides nothing on its own is listed with the line's treatment.
+                meaning = _REPORTED.get(status.meaning) or _REPORTED.get(verdict.role)
+                lines[status.name, meaning] += count
+        counts = [StatusCount(name, count, meaning) for (name, meaning), count in lines.items()]
+        counts.sort(key=lambda count: (-count.lines, count.status, count.meaning or ""))
+        return tuple(counts)
 
-    def _status_of(self, cell: _Cell) -> Status:
-        word, meaning = cell.text.casefold(), self._meaning_of(status_key(cell.text))
+    def _status_of(self, cell: StatusCell) -> Status:
+        """Return a cell's status. The user's answer takes precedence over the usual meaning."""
+        word = cell.text.casefold()
+        meaning = self._meaning_of(status_key(cell.text))
         is_flag = word in _YES or word in _NO or word == "date"
         if is_flag:
-            meaning = (
-                "cancelled" if cell.is_cancellation else self._meaning_of(flag_key(cell.heading))
-            )
-            if word in _NO and meaning is not None:
-                meaning = "open" if meaning in ("sold", "neutral") else "neutral"
+            meaning = self._meaning_of_flag(cell)
         full_name = f"{cell.heading}: {cell.text}"
-        name = full_name if is_flag or len(self._headings.get(word, "..")) > 1 else cell.text
-        given = self._answers.get(full_name.casefold()) or self._answers.get(word)
+        # The word alone is a clear name only if it occurs in exactly one column.
+        is_clear = not is_flag and len(self._headings.get(word, ())) == 1
+        answered = self._answers.get(full_name.casefold()) or self._answers.get(word)
+        # "Cancelled" is the state of a sale, whereas "cancellation" is a type of line.
         is_unsold = meaning == "cancelled" and not is_cancellation(cell.text)
-        if given == "return" and (is_unsold or meaning in ("returned", "refunded")):
-            given = "returned"
-        is_state = given == "return" and meaning is None and self._holds_states(cell.heading)
-        return Status(name, given or meaning, given is not None, is_state, cell.heading, is_unsold)
+        if answered == "return" and (is_unsold or meaning in ("returned", "refunded")):
+            answered = "returned"  # The line is the sale itself, and not a separate return.
+        return Status(
+            name=cell.text if is_clear else full_name,
+            meaning=answered or meaning,
+            is_answered=answered is not None,
+            is_state=answered == "return" and meaning is None and self._holds_states(cell.heading),
+            column=cell.heading,
+            is_total=is_unsold,
+        )
 
-    def _on_return(self, status: Status, line: _Line, *, is_typed: bool) -> Status:
+    def _meaning_of_flag(self, cell: StatusCell) -> Meaning | None:
+        """Return the meaning of a yes, a no or a date, which comes from a heading like "Paid"."""
+        meaning: Meaning | None = "cancelled"
+        if not cell.is_cancellation:
+            meaning = self._meaning_of(flag_key(cell.heading))
+        if meaning is None or cell.text.casefold() not in _NO:
+            return meaning
+        # "Not paid" leaves the order open, whereas "not cancelled" says nothing.
+        return "open" if meaning in ("sold", "neutral") else "neutral"
+
+    def _on_return(self, status: Status, line: LineFacts, has_return_type: bool) -> Status:
         """Return what a status means on a line that is negative or has the type of a return.
 
         "Cancelled" can mean that the line cancels a sale, or that the return itself is cancelled.
         Such a status gets a name of its own, so that an answer does not affect the sales.
         """
-        if status.meaning != "cancelled" and (status.meaning != "skip" or status.is_answered):
+        has_failed = status.meaning == "skip" and not status.is_answered
+        if status.meaning != "cancelled" and not has_failed:
             return status
+        column = status.column
         name = f"{status.name} ({'negative' if line.is_negative else 'return'})"
-        meaning: Meaning = "cancelled"
-        if given := self._answers.get(name.casefold()):
-            meaning = "skip" if given == "cancelled" else given
-        elif status.meaning == "skip" or (is_typed and scope_of(status.column) != "order"):
-            meaning = "skip"
-        elif is_cancellation(status.name) and not is_typed:
-            name, meaning = status.name, "return"
-        return Status(name, meaning, given == "skip", column=status.column)
+        answered = self._answers.get(name.casefold())
+        if answered == "cancelled":
+            # This is not marked as answered, so the import still asks if the return was booked.
+            return Status(name, "skip", column=column)
+        if answered:
+            return Status(name, answered, is_answered=answered == "skip", column=column)
+        if has_failed or (has_return_type and scope_of(column) != "order"):
+            return Status(name, "skip", column=column)  # The return did not take place.
+        if is_cancellation(status.name) and not has_return_type:
+            return Status(status.name, "return", column=column)  # The line cancels a sale.
+        return Status(name, "cancelled", column=column)  # The user will be asked.
 
     def _holds_states(self, heading: str) -> bool:
+        """Return whether a column has states, such as "paid", and no line types, such as "sale"."""
         words = [word for word, where in self._headings.items() if heading in where]
         found = {self._meaning_of(status_key(word)) for word in words}
         return "sold" in found and found.isdisjoint(("neutral", "return", "refund"))
 
-    def _inherited(self, line: _Line, order: list[_Line]) -> Iterable[Status]:
-        """Yield the statuses for which the empty cells of a line stand."""
+    def _inherited(self, line: LineFacts, order: list[LineFacts]) -> Iterable[Status]:
+        """Yield the statuses that a line's empty cells take from the other lines of its order."""
         filled = {cell.heading for cell in line.cells}
-        columns: dict[str, dict[Status, bool]] = {}
+        candidates: dict[str, dict[Status, None]] = {}
+        stated_for_order = set()
         for other in order:
             for cell in other.cells:
                 if cell.heading in filled or scope_of(cell.heading) == "line":
                     continue
-                if (status := self._status_of(cell)).meaning != "charge":
-                    found = columns.setdefault(cell.heading, {})
-                    is_of_order = other.place == "header" or cell.text == "date"
-                    found[status] = found.get(status, False) or is_of_order
-        for heading, found in sorted(columns.items()):
-            meanings = {status.meaning for status in found}
-            is_of_order = (
-                self._is_system
-                or line.place == "continuation"
-                or any(found.values())
-                or scope_of(heading) == "order"
-                or heading in self._columns_filled_once
-            )
-            is_harmless = meanings <= {"sold", "neutral", "open", None} or (
-                line.is_negative and "skip" not in meanings
-            )
-            if is_harmless or (is_of_order and len(meanings) == 1):
-                yield from sorted(found, key=lambda status: status.name)
+                status = self._status_of(cell)
+                if status.meaning == "charge":
+                    continue  # A type such as "shipping" describes only its own line.
+                candidates.setdefault(cell.heading, {})[status] = None
+                if other.place == "header" or cell.text == "date":
+                    stated_for_order.add(cell.heading)
+        for heading, statuses in sorted(candidates.items()):
+            meanings = {status.meaning for status in statuses}
+            is_of_order = heading in stated_for_order or self._describes_order(heading, line)
+            if _is_safe_to_inherit(meanings, line) or (is_of_order and len(meanings) == 1):
+                yield from sorted(statuses, key=lambda status: status.name)
             else:
-                yield self._status_of(_Cell(heading, "(empty)", False))
+                # Perhaps only the other line is cancelled. This unknown word causes a question.
+                yield self._status_of(StatusCell(heading, "(empty)", is_cancellation=False))
+
+    def _describes_order(self, heading: str, line: LineFacts) -> bool:
+        """Return whether a line's cell is empty only because the order's status is stated once."""
+        return (
+            self._is_system
+            or line.place == "continuation"
+            or scope_of(heading) == "order"
+            or heading in self._columns_filled_once
+        )
 
     @cached_property
     def _columns_filled_once(self) -> set[str]:
-        """The columns that are filled in one line per order, even for sold orders."""
-        once, twice = set(), set()
+        """The columns that are filled in one line per order, and so describe the whole order.
+
+        Only sold orders are evidence, because a column could also flag single cancelled lines.
+        """
+        once = set()
+        repeated = set()
         for order in set(self._orders.values()):
+            if len(order) == 1:
+                continue
             cells = [cell for number in order for cell in self._lines[number].cells]
             filled = Counter([cell.heading for cell in cells])
-            for cell in cells if len(order) > 1 else ():
+            for cell in cells:
                 if filled[cell.heading] > 1:
-                    twice.add(cell.heading)
+                    repeated.add(cell.heading)
                 elif self._status_of(cell).meaning in ("sold", "neutral"):
                     once.add(cell.heading)
-        return once - twice
+        return once - repeated
+
+
+def _is_safe_to_inherit(meanings: set[Meaning | None], line: LineFacts) -> bool:
+    """Return whether these meanings would at worst cause a question if they were not the line's."""
+    if line.is_negative:
+        return "skip" not in meanings  # Only this meaning drops a return without asking.
+    return meanings <= {"sold", "neutral", "open", None}
 
 
 @lru_cache(STATUSES_MAX)
-def _cell(heading: str, text: str, role: str) -> _Cell | None:
+def _cell(heading: str, text: str, role: str) -> StatusCell | None:
+    """Normalize a status cell, or return None if it is blank. A date counts only as present."""
     # JSON can contain lone surrogates, which no report could print.
     text = text.encode(errors="backslashreplace").decode()
-    text = "date" if _DATE.fullmatch(text) else "0" if _NO_DATE.fullmatch(text) else text
-    return None if is_blank(text) else _Cell(heading, text, role == "cancelled")
-
-
-def _verdict(statuses: tuple[Status, ...], line: _Line) -> Verdict:
-    first = {each.meaning: each for each in reversed(statuses)}
-    is_return = line.is_negative or "return" in first or "refund" in first
-    roles: dict[Meaning | None, Role | None]
-    """The role that each meaning gives this line. The first meaning that occurs decides."""
-    if is_return:
-        # A negative quantity or a returned one shows that a refund was for goods that came back.
-        came_back = line.is_negative or line.counts_returns or {"return", "returned"} & first.keys()
-        roles = {"charge": "charge", "skip": "void", "cancelled": None, None: None}
-        roles |= {} if came_back else {"refund": None}
-        roles |= {} if "sold" in first else {"open": None}
-    else:
-        roles = {"charge": "charge", "cancelled": "cancelled", "skip": "skip", None: None}
-        if not line.counts_returns or any(
-            at.meaning == "returned" and at.is_total for at in statuses
-        ):
-            roles |= {"returned": "returned", "refunded": None}
-        roles |= {"sold": "sold"}
-        roles |= {} if {"returned", "refunded"} & first.keys() else {"open": None}
-    for meaning, role in roles.items():
-        if meaning in first:
-            return Verdict(role, first[meaning], statuses, line)
-    return Verdict("return" if is_return else "sold", Status("", "neutral"), statuses, line)
-
-
-def status_question(status: Status, text: str, **labels: str) -> Question:
-    """Return a question about a status. `labels` has the label of each possible meaning."""
-    answers = [answer(label, statuses={status.name: meaning}) for meaning, label in labels.items()]
-    return Question("status", status.name, text, tuple(answers))
-
-
-def doubt_about(status: Status) -> Question:
-    name = status.name
-    if status.meaning == "refund":
-        text = f"the line type {name!r} does not say whether the goods came back"
-        labels = {"skip": "leave the stock as it is", "return": "put the goods back into stock"}
-    elif status.meaning == "cancelled":
-        text = (
-            f"cannot tell from the status {name!r} whether the line cancels a sale, or is a return "
-            "that was cancelled"
-        )
-        labels = {"cancel": "ignore such returns", "return": "put the goods back into stock"}
-    elif status.meaning == "refunded" and re.match("partial|teil", name.casefold()):
-        text = (
-            f"the status {name!r} does not say which goods came back, if any; a column with the "
-            "returned quantity would"
-        )
-        labels = {"sold": "treat all the goods as sold"}
-    elif status.meaning == "refunded":
-        text = (
-            f"cannot tell from the status {name!r} whether this order was a sale, or whether the "
-            "goods came back"
-        )
-        labels = {"sold": "treat the goods as sold", "return": "treat the goods as returned"}
-    else:
-        text = f"cannot tell from the status {name!r} whether this order was a sale"
-        labels = {"skip": "leave such lines out", "sold": "treat them as sold"}
-        if status.meaning is None:
-            labels |= {"cancel": "treat them as cancelled", "return": "treat them as returns"}
-    return status_question(status, text, **labels)
+    if _DATE.fullmatch(text):
+        text = "date"
+    elif _NO_DATE.fullmatch(text):
+        text = "0"
+    if is_blank(text):
+        return None
+    return StatusCell(heading, text, is_cancellation=role == "cancelled")

@@ -1,0 +1,122 @@
+"""Decide whether an order can be booked although old history has been archived.
+
+The ledger then no longer proves that an order is new, or that a return is not booked yet. Units are
+`Counter`s: `a - b` stops at 0, `a | b` is the maximum, and `a <= b` compares every key.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from attrs import frozen
+
+from distinv._util.messages import Message
+from distinv.files.orders.balance import Balance
+from distinv.files.orders.ledger import OrderLedger
+from distinv.files.orders.order import ORDERED, Order, Plan
+from distinv.files.orders.quantities import by_sku
+from distinv.files.questions import answer
+from distinv.files.reading.table import ReadingOptions
+from distinv.model import Question
+
+_LEFT_OUT = Message("of orders that may be in the archived history")
+
+
+@frozen
+class ArchiveCheck:
+    ledger: OrderLedger
+    options: ReadingOptions
+
+    def is_unknown(self, order: Order, *, assume_new: bool = False) -> bool:
+        """Return whether archived history could change what is to be booked for the order.
+
+        `assume_new` anticipates the answer that whatever the ledger lacks was never booked.
+        """
+        if not self.ledger.has_archive:
+            return False
+        booked = self.ledger.balance(order.reference)
+        if booked.history == "whole":
+            return False
+        assume_new = assume_new or self.options.archived_orders == "new"
+        if "sold" in order.rows or order.is_cancelled:
+            return self._is_sale_unknown(order, booked, assume_new)
+        return not assume_new and self._is_return_unknown(order, booked)
+
+    def _is_return_unknown(self, order: Order, booked: Balance) -> bool:
+        """Return whether a separate return, which the ledger lacks, could be in the archive."""
+        if not self.ledger.may_be_archived(order.occurred_us) or order.back <= booked.back:
+            return False
+        # A return cannot be in the archive unless a part of its sale is.
+        balances = [self.ledger.balance(reference) for reference in order.sales_named()]
+        for balance in balances or [booked]:
+            if balance.sales and balance.history == "cut":
+                return True
+            # A missing sale may be archived. That is irrelevant if such returns are left out.
+            if not balance.sales and self.options.unmatched_returns != "skip":
+                return True
+        return False
+
+    def _is_sale_unknown(self, order: Order, booked: Balance, assume_new: bool) -> bool:
+        """Return whether the archive could matter for a sold or cancelled order."""
+        units = order.units("returned", "cancelled" if order.is_cancelled else "sold")
+        listed = by_sku(units)
+        in_ledger = by_sku(booked.match_sales(units, units)) + booked.open
+        if order.is_cancelled and booked.back and (listed | in_ledger) <= booked.back:
+            return False  # Everything has already come back.
+        if booked.history == "cut":
+            return True  # The archive is known to have a part of the order.
+        if not self.ledger.may_be_archived(order.occurred_us):
+            return False
+        if not in_ledger and not booked.back:
+            return self._is_absent_order_unknown(order, assume_new)
+        if listed - in_ledger:
+            return True  # The missing units may have left in an archived parcel.
+        may_have_archived_parcel = booked.history == "near" and not assume_new
+        return may_have_archived_parcel and self._needs_every_parcel(order, booked, in_ledger)
+
+    def _is_absent_order_unknown(self, order: Order, assume_new: bool) -> bool:
+        """Return whether an order without any units in the ledger may have an archived sale."""
+        if self.ledger.is_cancelled(order.reference):
+            return False  # An import has recorded that it was never sold.
+        if order.is_cancelled:
+            if "returned" in order.roles:
+                return True  # Goods can be returned long after their sale.
+            if order.reference in self.ledger.reservations:
+                return False  # The reservation shows that nothing was shipped.
+        return not assume_new
+
+    def _needs_every_parcel(self, order: Order, booked: Balance, in_ledger: Counter[str]) -> bool:
+        """Return whether a further, archived parcel would add to the units to take back."""
+        ordered = by_sku(order.units(*ORDERED))
+        if self.options.changed_orders == "update" and in_ledger - ordered - booked.back:
+            return True  # The order has shrunk, so all that exceeds the file comes back.
+        if order.roles.isdisjoint(("cancelled", "returned")):
+            return False
+        # The file does not state the quantity, or states more than the ledger has.
+        return bool(order.emptied or ordered - in_ledger)
+
+    def plan_unknown(self, order: Order) -> Plan:
+        """Ask about an order for which `is_unknown` holds, or leave it out if the user said so."""
+        if self.options.archived_orders == "skip":
+            return Plan.ignoring(order, _LEFT_OUT)
+        text = Message(
+            "cannot tell whether order {reference!r} was booked before, because old history has "
+            "been archived; if it was, book any change or return by hand",
+            reference=order.reference,
+        )
+        leave_out = Message("leave such orders out")
+        if not self.is_unknown(order, assume_new=True):
+            answers = (
+                answer(leave_out, archived_orders="skip"),
+                answer(
+                    Message("book the orders that the ledger does not have"), archived_orders="new"
+                ),
+            )
+            return Plan(question=Question("archived_order", "", text, answers))
+        # No answer can book this order. Another option leaves it out, so that the file's new orders
+        # can still be booked with `archived_orders="new"`.
+        option = "changed_orders" if self.ledger.has(order.reference) else "unmatched_returns"
+        if getattr(self.options, option) == "skip":
+            return Plan.ignoring(order, _LEFT_OUT)
+        skip = answer(leave_out, **{option: "skip"})
+        return Plan(question=Question("archived_order", option, text, (skip,)))

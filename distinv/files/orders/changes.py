@@ -1,0 +1,334 @@
+"""Find out how an order in a file differs from the booked one, and ask what to do about it.
+
+A difference can mean that the order has changed, that the file is older than the ledger, or that
+another order has the same number. Only the user knows which. Units are `Counter`s: `a - b` stops
+at 0, and `a & b` is the minimum.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import product
+from typing import NamedTuple
+
+from attrs import define, frozen
+
+from distinv._util.messages import Message, join_messages
+from distinv.files.checking.preview import Key
+from distinv.files.orders.balance import Balance
+from distinv.files.orders.days import FIXED_DATE, day_in, may_be_same_order
+from distinv.files.orders.ledger import OrderLedger
+from distinv.files.orders.order import ORDERED, Order, Plan
+from distinv.files.orders.quantities import by_sku, minus_skus
+from distinv.files.orders.reversals import Movement
+from distinv.files.orders.verdicts import status_question
+from distinv.files.questions import answer
+from distinv.files.reading.table import Table
+from distinv.files.words import heading_of, scope_of
+from distinv.model import MAIN, Question
+
+_LEAVE = answer(Message("leave such orders as they are"), changed_orders="skip")
+_LEFT_OUT = Message("of orders that were booked before with other lines")
+_LEVELS_SHOWN = 3
+
+
+@define
+class Comparison:
+    """The units of an order in the file and in the ledger."""
+
+    order: Order
+    booked: Balance
+    ordered: Counter[Key]
+    """The units that the file lists, including cancelled and returned lines."""
+    kept: Counter[Key]
+    """The units that the file lists as sold."""
+    sold: Counter[Key]
+    """The units that the ledger has sold, including those that have come back."""
+    surplus: Counter[Key]
+    """The sold units that the file no longer lists, although they have not come back."""
+    reinstated: Counter[Key]
+    """The units that were cancelled earlier, but that the file lists as sold."""
+
+    @classmethod
+    def of(cls, order: Order, booked: Balance) -> Comparison:
+        ordered = order.units(*ORDERED)
+        kept = order.units("sold")
+        sold = booked.match_sales(kept, ordered)
+        surplus: Counter[Key] = Counter()
+        if ordered:  # A file of returns says nothing about the rest of the order.
+            # A file may leave out units that have come back, but not those that it lists as back.
+            back_in_file = order.back
+            listed_as_back = Counter({sku: back_in_file[sku] for sku, _ in kept})
+            surplus = minus_skus(sold - ordered, booked.back - listed_as_back)
+        return cls(order, booked, ordered, kept, sold, surplus, _reinstated(order, booked, sold))
+
+    @property
+    def has_other_lines(self) -> bool:
+        """Whether the ledger has sold more or less than the file lists."""
+        return bool(self.surplus or self.kept - self.sold)
+
+    @property
+    def unsold(self) -> Counter[Key]:
+        """The units that must still leave the stock, by a sale or through a reservation."""
+        return self.kept - self.sold + self.reinstated
+
+    @property
+    def may_be_other_part(self) -> bool:
+        """Whether the order could be split over two exports, as their common lines agree."""
+        if self.reinstated or not self.sold or not self.has_other_lines:
+            return False
+        common = [level for level in self.sold if level in self.ordered]
+        return all(self.kept[level] <= self.sold[level] <= self.ordered[level] for level in common)
+
+    def disregard_unlisted(self) -> None:
+        """Leave out the sold lines that the file lacks, so that they are not taken back."""
+        self.sold = Counter(
+            {level: units for level, units in self.sold.items() if level in self.ordered}
+        )
+        self.surplus = Counter()
+
+
+def _reinstated(order: Order, booked: Balance, sold: Counter[Key]) -> Counter[Key]:
+    """Return the units that were cancelled earlier, but that the file lists as sold."""
+    cancelled = booked.comparable(booked.cancelled)
+    still_sold = sold - cancelled
+    listed_again = (order.units("sold") - still_sold) & cancelled
+    # A return that only the file has may report the same units as the cancellation.
+    booked_returns = booked.back - by_sku(cancelled) + (booked.elsewhere & order.returned_in_total)
+    new_returns = by_sku(order.units("return")) - booked_returns
+    return minus_skus(listed_again, new_returns)
+
+
+class _Difference(NamedTuple):
+    text: Message
+    is_other_day: bool = False
+
+
+@frozen
+class ChangeCheck:
+    """Keeps a changed order from being booked until the user has said how to treat it."""
+
+    ledger: OrderLedger
+    table: Table
+
+    def objection(self, comparison: Comparison) -> Plan | None:
+        """Return a plan that asks about a changed order or leaves it out, or None to book it."""
+        difference = self._difference(comparison)
+        if difference is None:
+            return None
+        choice = self.table.options.changed_orders
+        if choice == "skip":
+            return Plan.ignoring(comparison.order, _LEFT_OUT)
+        if choice != "update":
+            return Plan(question=self._question(difference, may_add=comparison.may_be_other_part))
+        # An import never changes a reservation, which would later ship the excess.
+        if comparison.kept and comparison.booked.open - by_sku(comparison.unsold):
+            text = Message(
+                "order {reference!r} has more units reserved than this file needs; amend or "
+                "release its reservation",
+                reference=comparison.order.reference,
+            )
+            return Plan(question=Question("changed_order", "", text, (_LEAVE,)))
+        return None
+
+    def _difference(self, comparison: Comparison) -> _Difference | None:
+        """Describe the most important way in which the booked order differs from the file."""
+        order = comparison.order
+        if comparison.reinstated:
+            return _Difference(
+                Message(
+                    "order {reference!r} had {units} cancelled in an earlier import; either this "
+                    "file is older, or the order has been reinstated",
+                    reference=order.reference,
+                    units=_listed(comparison.reinstated),
+                )
+            )
+        if self._is_other_day(order, comparison.booked):
+            other_day = Message(
+                "order {reference!r} was already booked with another date",
+                reference=order.reference,
+            )
+            return _Difference(other_day, is_other_day=True)
+        is_separate_return = order.rows.keys() - {"void"} == {"return"}
+        if is_separate_return:
+            text = _other_return(comparison)
+        else:
+            text = _other_sale(comparison) or self._doubt_about_new_sale(comparison)
+        return None if text is None else _Difference(text)
+
+    def _doubt_about_new_sale(self, comparison: Comparison) -> Message | None:
+        """Say why an order without a sale in the ledger may still not be new."""
+        if comparison.sold:
+            return None
+        order = comparison.order
+        if "sold" in order.rows and self.ledger.is_cancelled(order.reference):
+            return Message(
+                "order {reference!r} was cancelled or returned in an earlier import; either this "
+                "file is older, or the order has been reinstated",
+                reference=order.reference,
+            )
+        for other in self.ledger.respellings(order.reference):
+            units = order.units("sold", "cancelled", "returned")
+            if units and self.ledger.balance(other).match_sales(units, units) == units:
+                return Message(
+                    "order {reference!r} may be order {other!r}, which was already booked with "
+                    "the same lines",
+                    reference=order.reference,
+                    other=other,
+                )
+        return None
+
+    def _is_other_day(self, order: Order, booked: Balance) -> bool:
+        """Return whether no date in the file fits a booked one, as when receipt numbers restart."""
+        date_heading = heading_of(self.table.heading_for("date"))
+        is_order_date = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(date_heading))
+        # These dates stay the same when the status changes.
+        is_fixed = is_order_date or "receipt" in heading_of(self.table.heading_for("reference"))
+        if order.rows.keys() == {"return"}:
+            rows = order.of("return")
+            earlier = booked.returned_by
+        elif order.returned_in_total and not is_fixed:
+            return False  # The date may be that of the latest return.
+        else:
+            # Under any other heading, a cancelled line may have the date of its cancellation.
+            rows = order.of(*ORDERED) if is_order_date else order.of("sold")
+            earlier = booked.sold_by
+        listed_days = {day_in(row.about.note) for row in rows} - {""}
+        # An undated sale fits every day, but an undated amendment must not hide its sale's date.
+        booked_days = {
+            movement.day for movement in earlier if movement.day or not movement.is_amendment
+        }
+        if not listed_days or not booked_days:
+            return False
+        pairs = product(listed_days, booked_days)
+        return not any(may_be_same_order(*pair, is_fixed=is_fixed) for pair in pairs)
+
+    def _question(self, difference: _Difference, *, may_add: bool) -> Question:
+        """Ask how to treat changed orders, with the most likely answer first."""
+        table = self.table
+        update = answer(Message("change such orders to match this file"), changed_orders="update")
+        restart = answer(
+            Message("treat all orders in this file as new ones whose numbers have restarted"),
+            reference_prefix=f"{table.digest[:8]}/",
+        )
+        # The date of an order, or one next to a status, may be that of the latest change.
+        date_may_move = (
+            table.heading_for("status") or scope_of(table.heading_for("reference")) == "order"
+        )
+        if difference.is_other_day and not date_may_move:
+            answers = [restart, _LEAVE, update]
+        else:
+            answers = [_LEAVE, update, restart]
+        if difference.is_other_day and table.layout.heading_row:
+            label = Message("do not compare the dates")
+            answers.append(answer(label, columns={table.heading_for("date"): ""}))
+        if may_add:
+            label = Message("add the lines, and keep the earlier ones")
+            answers.append(answer(label, changed_orders="add"))
+        return Question("changed_order", "", difference.text, tuple(answers))
+
+
+def _other_sale(comparison: Comparison) -> Message | None:
+    """Say how the order's booked sale or reservation differs in its lines or its time."""
+    reference = comparison.order.reference
+    if comparison.booked.open and comparison.has_other_lines:
+        return Message(
+            "order {reference!r} already has an open reservation, which will sell it when it is "
+            "fulfilled",
+            reference=reference,
+        )
+    if not comparison.sold:
+        return None
+    if comparison.has_other_lines:
+        return Message(
+            "order {reference!r} was already booked with other lines ({units})",
+            reference=reference,
+            units=_listed(comparison.sold),
+        )
+    if _is_other_time(comparison.order, comparison.booked.sold_by):
+        return Message(
+            "order {reference!r} was already booked with another time", reference=reference
+        )
+    return None
+
+
+def _other_return(comparison: Comparison) -> Message | None:
+    """Say how a return differs from one that is booked under the same reference.
+
+    The second return may or may not include the first, so neither reading is safe.
+    """
+    order = comparison.order
+    booked = comparison.booked
+    if _is_other_time(order, booked.returned_by):
+        return Message(
+            "order {reference!r} already has a return with another time; a further return needs a "
+            "reference of its own",
+            reference=order.reference,
+        )
+    returns = by_sku(order.units("return"))
+    has_other_quantity = any(booked.back[sku] not in (0, units) for sku, units in returns.items())
+    # A sale's items can come back one by one, but a credit note does not gain lines.
+    has_grown = booked.back and not comparison.sold and returns - booked.back
+    if not has_other_quantity and not has_grown:
+        return None
+    back = Counter({(sku, MAIN): units for sku, units in booked.back.items()})
+    return Message(
+        "order {reference!r} already has a return with other lines ({units}); a further return "
+        "needs a reference of its own",
+        reference=order.reference,
+        units=_listed(back),
+    )
+
+
+def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
+    """Return whether no booked movement fits the order's time. A missing time fits any other."""
+    if not booked or not order.occurred_us:
+        return False
+    return all(movement.occurred_us not in (None, order.occurred_us) for movement in booked)
+
+
+def contradiction(comparison: Comparison) -> Question | None:
+    """Ask about a booked sale or return that, according to the file, did not take place."""
+    order = comparison.order
+    booked = comparison.booked
+    if status := order.causes.get("skip"):  # A sale has a status such as "failed".
+        not_back = minus_skus(order.units("skip"), booked.back)
+        if not_back & (comparison.sold - comparison.kept):
+            text = Message(
+                "order {reference!r} was already sold, but now has the status {status!r}",
+                reference=order.reference,
+                status=status.name,
+            )
+            labels = {
+                "skip": Message("leave such orders sold"),
+                "cancel": Message("take them back"),
+            }
+            return status_question(status, text, labels)
+    if status := order.causes.get("void"):  # A return has such a status.
+        back_only_in_ledger = booked.back - order.back
+        if any(back_only_in_ledger[row.sku] for row in order.of("void")):
+            text = Message(
+                "{reference!r} already has a return, but now has the status {status!r}; if the "
+                "goods did not come back, reverse that return by hand",
+                reference=order.reference,
+                status=status.name,
+            )
+            return status_question(
+                status, text, {"skip": Message("leave such returns as they are")}
+            )
+    return None
+
+
+def _listed(units: Counter[Key]) -> Message:
+    """List the first few levels for a message, as in "2 of 'MUG', 1 of 'CUP' at 'north'"."""
+    parts = []
+    for (sku, location), quantity in sorted(units.items())[:_LEVELS_SHOWN]:
+        part = Message("{quantity} of {sku!r}", quantity=quantity, sku=sku)
+        if location != MAIN:
+            part = Message("{units} at {location!r}", units=part, location=location)
+        parts.append(part)
+    shown = join_messages(", ", parts)
+    if len(units) <= _LEVELS_SHOWN:
+        return shown
+    return Message("{units} and {count} more", units=shown, count=len(units) - _LEVELS_SHOWN)

@@ -1,0 +1,122 @@
+"""Build the commands that sell an order, take its goods back, or record it as cancelled."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from attrs import frozen
+from msgspec.structs import replace
+
+from distinv._util.messages import Message
+from distinv.api import calls
+from distinv.api.calls import Call
+from distinv.errors import TooManyLines
+from distinv.files.booking.importing import BATCH_BYTES
+from distinv.files.booking.marks import note_of_import
+from distinv.files.checking.preview import Key
+from distinv.files.orders.ledger import AMENDED, CANCELLED, order_key
+from distinv.files.orders.order import Order, Plan, TakeBack, earliest_time
+from distinv.files.reading.import_rows import FileKind
+from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    Adjust,
+    LineRow,
+    Metadata,
+    Operation,
+    Receive,
+    Reverse,
+    ReverseLines,
+)
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.rules import LIMITS
+
+
+class _Group(NamedTuple):
+    """The properties that goods must share to come back in one operation."""
+
+    seq: int | None
+    """The command to reverse, or None to receive the goods."""
+    location: str | None
+    """The destination, or None if each unit returns to where it left."""
+    about: Metadata
+
+
+@frozen
+class OrderCommands:
+    """Every operation carries the import's mark, by which later imports and an undo find it."""
+
+    import_id: str
+    kind: FileKind
+
+    def sale(self, plan: Plan, key: str) -> Call[Accepted]:
+        """Build the command that sells the planned rows of one order."""
+        rows = plan.sale
+        common = Metadata(note=note_of_import(self.import_id), occurred=earliest_time(rows))
+        if any(row.about.note for row in rows):
+            rows = [replace(row, about=self._marked(row.about)) for row in rows]
+        operations = [operation for operation, _ in self.kind.ops(rows, common)]
+        return calls.together(operations, key)
+
+    def taking_back(self, order: Order, plan: Plan, key: str) -> Call[Accepted]:
+        """Build the command that takes goods back, with as few operations as possible."""
+        groups: dict[_Group, list[TakeBack]] = {}
+        for back in plan.back:
+            location = back.location if back.seq is None or back.changes_location else None
+            group = _Group(back.seq, location, self._about_taking_back(order, back))
+            groups.setdefault(group, []).append(back)
+        operations: list[Operation] = []
+        groups_per_seq = Counter([group.seq for group in groups])
+        for (seq, location, about), goods in groups.items():
+            if seq is None:
+                lines = tuple([LineRow(back.sku, back.quantity) for back in goods])
+                operations.append(Receive(lines, goods[0].location, about))
+            elif seq in plan.exhausted and groups_per_seq[seq] == 1 and location is None:
+                # All that is left of the sale comes back, which servers of every release can book.
+                operations.append(Reverse(seq, about))
+            else:
+                lines = tuple([LineRow(back.sku, back.quantity, back.sold_at) for back in goods])
+                operations.append(ReverseLines(seq, lines, location, about=about))
+        return calls.together(operations, key)
+
+    def _about_taking_back(self, order: Order, back: TakeBack) -> Metadata:
+        """Return the metadata for goods that come back, either physically or only in the books."""
+        # Cancelled goods never left, so a count since the sale has already included them.
+        reason = "returned" if back.cause in ("return", "returned") else "correction"
+        about = back.row.about if back.row else NO_METADATA
+        note = AMENDED if back.cause == "amended" else about.note
+        return self._marked(Metadata(reason, order.reference, note, about.occurred))
+
+    def cancelling(self, levels: Mapping[str, Key]) -> Call[Accepted]:
+        """Build the command that records unsold orders as cancelled, with ledger entries of 0.
+
+        `levels` has the level for each order's entry. A line cannot be 0, so two lines cancel out.
+        """
+        operations: list[Operation] = []
+        for reference, (sku, location) in levels.items():
+            about = self._marked(Metadata("correction", reference, CANCELLED))
+            operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about))
+        return calls.together(operations, order_key("", [self.import_id, *levels]))
+
+    def _marked(self, about: Metadata) -> Metadata:
+        return replace(about, note=note_of_import(self.import_id, about.note))
+
+    def size_error(self, plan: Plan) -> Message | None:
+        """Return an error message if a sale exceeds one command, and so cannot be atomic."""
+        if len(plan.sale) > LIMITS.lines_per_command:
+            return Message(
+                "an order can have at most {limit} lines; split it into several orders",
+                limit=LIMITS.lines_per_command,
+            )
+        if sum([row.size_bytes for row in plan.sale]) <= BATCH_BYTES:
+            return None  # Such an order always fits, so it need not be encoded.
+        longest_key = "k" * LIMITS.key_chars
+        try:
+            self.sale(plan, longest_key).encode()
+        except TooManyLines:
+            return Message(
+                "this order exceeds the limit of {limit} bytes; shorten its notes",
+                limit=LIMITS.batch_bytes,
+            )
+        return None

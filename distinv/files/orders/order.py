@@ -1,0 +1,190 @@
+"""An order as a file lists it, and the plan that makes the ledger agree with it."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence, Set
+from typing import Literal, NamedTuple, TypeAlias
+
+from attrs import Factory, define
+
+from distinv._util.messages import Message
+from distinv.files.checking.preview import Key
+from distinv.files.orders.quantities import by_sku, units_of
+from distinv.files.orders.verdicts import Role, Status
+from distinv.files.reading.import_rows import ImportRow
+from distinv.model import Question
+
+ORDERED: tuple[Role, ...] = ("sold", "cancelled", "returned", "skip")
+"""The roles of the lines that the customer ordered, whatever has become of them."""
+UNSOLD = Message("belonging to cancelled or unsold orders")
+"""The reason for ignoring lines whose goods never left the stock."""
+PLANNED_SEQ = 0
+"""Stands for the seq of a sale that has not been sent yet."""
+_RETURN_TAG = r"(?:c|cn|cr|r|rt|ret|return|refund|rma|gs|storno)"
+_RETURN_REFERENCE = re.compile(
+    rf"{_RETURN_TAG}[-_/ ]?(?P<after_tag>\W?\d.*)"
+    rf"|(?P<before_tag>.*\d)[-_/ ]?{_RETURN_TAG}[-_/ ]?\d{{0,2}}",
+    re.IGNORECASE,
+)
+
+Cause: TypeAlias = Role | Literal["amended"]
+"""The role of the line that takes units back, or `amended` if the order no longer lists them."""
+
+
+class EmptiedLine(NamedTuple):
+    """A line without units. If it has no SKU either, it stands for the whole order."""
+
+    role: Role | None
+    row: ImportRow
+
+
+@define
+class Order:
+    """The lines of a file that have one reference."""
+
+    reference: str
+    rows: dict[Role, list[ImportRow]]
+    """The rows by role. No quantity is negative, and no list is empty."""
+    prefix: str = ""
+    """The `reference_prefix`, with which `reference` starts."""
+    occurred_us: int | None = None
+    causes: dict[Role, Status] = Factory(dict)
+    """The statuses, such as "failed", that contradict an earlier sale or return."""
+    applied: set[int] = Factory(set)
+    """The lines for which this import has applied a command."""
+    emptied: list[EmptiedLine] = Factory(list)
+    """The lines without units, which matter only if the order was sold before."""
+
+    def of(self, *roles: Role) -> list[ImportRow]:
+        """Return the rows with any of these roles."""
+        return [row for role in roles for row in self.rows.get(role, ())]
+
+    def units(self, *roles: Role) -> Counter[Key]:
+        """Return the units of the rows with any of these roles, by level."""
+        return units_of(self.of(*roles))
+
+    def add(self, role: Role, row: ImportRow) -> None:
+        self.rows.setdefault(role, []).append(row)
+
+    def drop(self, dropped: Set[ImportRow]) -> None:
+        """Remove rows, and the roles that have no row left."""
+        for role, rows in list(self.rows.items()):
+            self.rows[role] = [row for row in rows if row not in dropped]
+            if not self.rows[role]:
+                del self.rows[role]
+
+    @property
+    def roles(self) -> set[Role | None]:
+        """The roles of all lines, including those without units."""
+        return set(self.rows) | {line.role for line in self.emptied}
+
+    @property
+    def is_plain_sale(self) -> bool:
+        """Whether every row is sold."""
+        return self.rows.keys() == {"sold"}
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether the order has cancelled or returned lines, and no sold ones."""
+        return "sold" not in self.rows and not self.roles.isdisjoint(("cancelled", "returned"))
+
+    @property
+    def lines(self) -> list[int]:
+        """The line numbers of the rows. One line can have rows in several roles."""
+        return sorted({row.line for rows in self.rows.values() for row in rows})
+
+    @property
+    def back(self) -> Counter[str]:
+        """The units of all cancelled and returned lines, and of all returns."""
+        return by_sku(self.units("cancelled", "returned", "return"))
+
+    @property
+    def returned_in_total(self) -> Counter[str]:
+        """The units that the order reports as a running total, which includes separate returns.
+
+        Such a total is an item that is cancelled or returned in full, or the column with the
+        returned quantity of a sale.
+        """
+        sold_skus = {row.sku for row in self.of("sold")}
+        rows = [row for row in self.of("cancelled", "returned") if row.sku not in sold_skus]
+        if sold_skus:
+            rows += [row for row in self.of("return") if row.column]
+        return by_sku(units_of(rows))
+
+    def sale_of(self, row: ImportRow) -> str:
+        """Return the reference of another order whose goods this row would return, or ""."""
+        return sale_named(self.reference, row.sale, self.prefix)
+
+    def sales_named(self) -> list[str]:
+        """Return the references of the other orders to which the returns may belong."""
+        return sorted({self.sale_of(row) for row in self.of("return")} - {""})
+
+
+def sale_named(reference: str, stated: str, prefix: str) -> str:
+    """Return the other order to which a return belongs, or "".
+
+    That is the one which the file has `stated`, or else 17 for a reference like `17-R` or `C17`.
+    """
+    if stated:
+        return "" if stated == reference else stated
+    found = _RETURN_REFERENCE.fullmatch(reference.removeprefix(prefix))
+    if found is None:
+        return ""
+    return prefix + (found["after_tag"] or found["before_tag"])
+
+
+def earliest_time(rows: Iterable[ImportRow]) -> int | None:
+    """Return the earliest time that the rows state, which counts as the time of their order."""
+    times_us = [row.about.occurred_at_us for row in rows]
+    return min(filter(None, times_us), default=None)
+
+
+class TakeBack(NamedTuple):
+    """Units that return to the stock."""
+
+    seq: int | None
+    """The command to reverse, `PLANNED_SEQ`, or None if the units are received instead."""
+    sku: str
+    sold_at: str
+    """The location that the units left."""
+    quantity: int
+    location: str
+    """The location that the units return to."""
+    cause: Cause
+    row: ImportRow | None = None
+    """The line of a return."""
+
+    @property
+    def changes_location(self) -> bool:
+        return self.location != self.sold_at
+
+
+@define
+class Plan:
+    """The commands that an order still needs: first a sale, and then one that takes goods back."""
+
+    sale: Sequence[ImportRow] = ()
+    back: list[TakeBack] = Factory(list)
+    question: Question | None = None
+    ignored: dict[int, str] = Factory(dict)
+    """The lines that need no command and never had one, each with the reason."""
+    exhausted: Set[int] = frozenset()
+    """Seqs of the sales of which the plan leaves nothing."""
+    stays_back: bool = False
+    """Whether the file lists the order as sold, although all of it has been taken back."""
+
+    @classmethod
+    def ignoring(cls, order: Order, reason: str) -> Plan:
+        """Return a plan that books nothing, and reports all lines of the order as ignored."""
+        return cls(ignored=dict.fromkeys(order.lines, reason))
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the order needs neither a command nor an answer."""
+        return not self.sale and not self.back and self.question is None
+
+    def moved_back(self) -> list[ImportRow]:
+        """Return the goods that come back as sales of negative quantities, for the preview."""
+        return [ImportRow(0, back.sku, back.location, -back.quantity) for back in self.back]

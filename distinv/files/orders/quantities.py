@@ -1,0 +1,41 @@
+"""Convert between rows, units by level and units by SKU.
+
+Units are `Counter`s throughout this package, and are used as multisets: `a - b` stops at 0, `a & b`
+is the minimum, `a | b` the maximum, and `a <= b` holds if it holds for every key.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from distinv.files.checking.preview import Key
+from distinv.files.reading.import_rows import ImportRow
+
+
+def units_of(rows: Iterable[ImportRow]) -> Counter[Key]:
+    """Add up the quantities of rows by level."""
+    units: Counter[Key] = Counter()
+    for row in rows:
+        units[row.sku, row.location] += row.quantity
+    return units
+
+
+def by_sku(units: Mapping[Key, int]) -> Counter[str]:
+    """Add up each item's units over all locations, since goods can come back to any of them."""
+    total: Counter[str] = Counter()
+    for (sku, _), quantity in units.items():
+        total[sku] += quantity
+    return total
+
+
+def minus_skus(units: Counter[Key], skus: Counter[str]) -> Counter[Key]:
+    """Subtract units by SKU from units by level. Sorting makes every run choose the same levels."""
+    to_subtract = skus.copy()
+    rest: Counter[Key] = Counter()
+    for (sku, location), quantity in sorted(units.items()):
+        share = min(quantity, to_subtract[sku])
+        to_subtract[sku] -= share
+        if quantity > share:
+            rest[sku, location] = quantity - share
+    return rest

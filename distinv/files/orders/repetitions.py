@@ -1,0 +1,160 @@
+"""Find the lines of one order that may describe the same units.
+
+Some exports are logs, which list an item again for each status. Others list further units, or add
+a line that takes back an earlier one. The option `repeated_lines` says "once" for a log and "add"
+for further units.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from attrs import frozen
+
+from distinv._util.messages import Message
+from distinv.files.checking.preview import key_of
+from distinv.files.orders.first_pass import OrderPass
+from distinv.files.orders.order import Order
+from distinv.files.orders.quantities import units_of
+from distinv.files.orders.verdicts import Role, Verdict, status_question
+from distinv.files.questions import answer
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.words import is_cancellation
+from distinv.model import Question
+
+_REPEATED = Message("repeating a line under another status")
+
+
+@frozen
+class Repetitions:
+    first_pass: OrderPass
+    order: Order
+    verdicts: Mapping[int, Verdict]
+    """The verdict on each line of the order, by line number."""
+
+    @property
+    def _is_log(self) -> bool:
+        return self.first_pass.table.options.repeated_lines == "once"
+
+    def settle_repeated_lines(self) -> None:
+        """Keep one listing of each item that has several statuses, or ask whether to do so."""
+        if self.first_pass.table.options.repeated_lines == "add":
+            return
+        repeated: set[ImportRow] = set()
+        for listings in self._listings_by_item():
+            if len(listings) == 1:
+                continue
+            kept, *others = sorted(listings, key=_most_complete_first)
+            # Dropping a listing at another location would guess where the goods left.
+            has_same_locations = all(
+                units_of(rows).keys() <= units_of(kept).keys() for rows in others
+            )
+            if self._is_log and has_same_locations:
+                repeated.update(*others)
+            else:
+                lines = sorted({row.line for rows in listings for row in rows})
+                question = _repeated_question(self.order, kept[0].sku, has_same_locations)
+                self.first_pass.ask(self.order.reference, lines, question)
+        for line in sorted({row.line for row in repeated}):
+            self.first_pass.tally.ignore(line, _REPEATED)
+        self.order.drop(repeated)
+
+    def _listings_by_item(self) -> list[list[list[ImportRow]]]:
+        """Return the listings of each item in each role. A listing is the rows with one status."""
+        items: dict[tuple[Role | None, str], dict[object, list[ImportRow]]] = {}
+        for row in self.order.of("sold", "return", "returned", "cancelled"):
+            verdict = self.verdicts[row.line]
+            if verdict.role == "cancelled" and not self._is_log:
+                continue  # Repeating a cancelled line sells nothing, so it needs no question.
+            # A line that inherits several statuses from one column may have any of them, so it
+            # forms a listing of its own.
+            is_mixed = len({status.column for status in verdict.statuses}) < len(verdict.statuses)
+            stage = row.line if is_mixed else self.first_pass.statuses.stage_of(verdict)
+            listings = items.setdefault((verdict.role, row.sku), {})
+            listings.setdefault(stage, []).append(row)
+        return [list(listings.values()) for listings in items.values()]
+
+    def settle_undoing_lines(self) -> None:
+        """Handle the returned or cancelled lines that may take back a sale in another line.
+
+        "3 sold, 1 returned" can mean that the customer has kept 2 or 3. Such a returned line is
+        subtracted as a return, but only if it names its sale or the user has explained its status.
+        """
+        order = self.order
+        sold_skus = {row.sku for row in order.of("sold")}
+        returns = [row for row in order.of("returned") if row.sku in sold_skus or row.sale]
+        unclear = [row for row in returns if not row.sale] + self._unclear_cancellations()
+        for row in unclear:
+            status = self.verdicts[row.line].cause
+            if status.is_answered:
+                continue
+            text = Message(
+                "cannot tell whether the line of order {reference!r} with the status {status!r} "
+                "takes back units that another line has sold",
+                reference=order.reference,
+                status=status.name,
+            )
+            labels = {
+                "return": Message("subtract its units"),
+                "cancel": Message("sell the others in full"),
+            }
+            self.first_pass.ask(order.reference, [row.line], status_question(status, text, labels))
+        order.drop(set(returns))
+        for row in returns:
+            order.add("return", row)
+
+    def _unclear_cancellations(self) -> list[ImportRow]:
+        """Return the cancelled rows that may cancel another line, and not just themselves."""
+        sold = self.order.units("sold")
+        cancelled = self.order.units("cancelled")
+        unclear = []
+        for row in self.order.of("cancelled"):
+            verdict = self.verdicts[row.line]
+            if verdict.role != "cancelled":
+                continue  # The row is the cancelled quantity of a sold line.
+            level = key_of(row)
+            if is_cancellation(verdict.cause.name):  # A type of line, such as "cancellation".
+                is_unclear = bool(sold[level] or self.order.sale_of(row))
+            else:  # Equal quantities look like the same line in a later state.
+                is_unclear = bool(sold[level]) and (self._is_log or sold[level] == cancelled[level])
+            if is_unclear:
+                unclear.append(row)
+        return unclear
+
+
+def _most_complete_first(listing: Sequence[ImportRow]) -> tuple[object, ...]:
+    """Sort the listings of an item: first by the most units ordered, then by the most back.
+
+    The further criteria only make the choice independent of the sequence of the lines.
+    """
+    by_column = Counter[str]()
+    for row in listing:
+        by_column[row.column] += row.quantity
+    not_cancelled = by_column[""]
+    ordered = not_cancelled + by_column["cancelled_quantity"]
+    returned = by_column["returned_quantity"]
+    times = sorted([row.about.occurred_at_us or 0 for row in listing])
+    return -ordered, -returned, not_cancelled, times, sorted(units_of(listing).items())
+
+
+def _repeated_question(order: Order, sku: str, has_same_locations: bool) -> Question:
+    """Ask whether the listings of an item add up. Counting them once needs a clear location."""
+    add = answer(Message("add up such lines"), repeated_lines="add")
+    if not has_same_locations:
+        text = Message(
+            "order {reference!r} lists {sku!r} under several statuses and locations; if these are "
+            "the same units, delete all but one of the lines",
+            reference=order.reference,
+            sku=sku,
+        )
+        return Question("repeated_line", "location", text, (add,))
+    text = Message(
+        "order {reference!r} lists {sku!r} under several statuses, which may be the same units",
+        reference=order.reference,
+        sku=sku,
+    )
+    once = answer(
+        Message("count the units once, as in a log of status changes"), repeated_lines="once"
+    )
+    return Question("repeated_line", "", text, (once, add))
