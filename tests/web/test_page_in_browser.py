@@ -372,6 +372,6 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
 
     upload("TEE;L2;Oulu;1;\nTEE;L4;Oulu;6;\n")
     expect(page.locator("#decision")).to_contain_text("Oulu7")
-    page.get_by_text("gespeicherte Layout").click()
+    expect(page.get_by_text("gespeicherte Layout")).to_be_visible()
     page.get_by_label("Erä", exact=True).select_option("ignore")
     expect(page.get_by_role("button", name="Datei buchen")).to_be_disabled()

@@ -262,6 +262,52 @@ async def test_saved_layout_does_not_carry_a_title_to_another_location(browser, 
         assert (await client.level("MUG", location=location)).on_hand == mugs
 
 
+async def book_change(browser, units, role=None):
+    """Book a stock change, with this role for its quantity. Return the function that undoes it."""
+    await browser.upload(f"Code,Qty\nMUG,{units}\n", "adjust")
+    if role:
+        await browser.press("Read with these columns", **{"column-1": role})
+    assert "Columns Code SKU Qty Quantity" in await browser.press("Book the file")
+    return browser.form("Undo")
+
+
+async def proposed_role(browser):
+    await browser.upload("Code,Qty\nMUG,1\n", "adjust")
+    assert "<details" not in browser.html.partition('id="columns"')[2]
+    return re.findall(r'<option value="(\w+)" selected', browser.html)[1]
+
+
+@pytest.mark.slow
+async def test_credentials_have_their_own_layouts_and_share_those_of_0_4(app, tmp_path):
+    office, clerk = Browser(app), Browser(app)
+    await office.sign_in("office", "read", "count")
+    await clerk.sign_in("clerk", "read", "count")
+    await book_change(office, 2, "subtract")
+    assert (await proposed_role(office), await proposed_role(clerk)) == ("subtract", "quantity")
+    (saved,) = tmp_path.rglob("*.toml")
+    saved.rename(tmp_path / "distinv/layouts/page" / saved.name)
+    await book_change(clerk, 3, "quantity")
+    assert (await proposed_role(office), await proposed_role(clerk)) == ("subtract", "quantity")
+
+
+@pytest.mark.slow
+async def test_undo_withdraws_the_layout_of_its_booking(browser, tmp_path):
+    undo_first = await book_change(browser, 2, "subtract")
+    undo_second = await book_change(browser, 3, "quantity")
+    await undo_second()
+    assert await proposed_role(browser) == "subtract"
+    undo_third = await book_change(browser, 4, "quantity")
+    await undo_first()
+    await undo_third()
+    assert list(tmp_path.rglob("*.toml")) == []
+
+
+async def test_page_does_not_take_the_first_answer(browser):
+    text = await browser.upload("sku,quantity,Damaged\nMUG,50,2\n", "receive")
+    assert "What does the column “Damaged” mean?" in text
+    assert "Book the file" not in text
+
+
 async def test_file_is_booked_even_if_its_layout_cannot_be_saved(browser, tmp_path):
     (tmp_path / "distinv").touch()
     await browser.upload("Code,Stock\nMUG,2\n")

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 from distinv.cli.connection import with_client
-from distinv.cli.files.report import show_details, show_preview, some_names, summary_of
+from distinv.cli.files.report import show_details, some_names, summary_of
 from distinv.cli.files.undo import run_undo
 from distinv.cli.options import Commands, add_client, add_partitions
 from distinv.cli.output import print_json, say, show_lines
@@ -332,7 +332,7 @@ def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> I
         **arguments,
     }
     given = {name: value for name, value in given.items() if value is not None}
-    return import_by_layout(options, given, show_preview)
+    return import_by_layout(options, given)
 
 
 def _mappings_of(options: argparse.Namespace) -> dict[str, Any]:

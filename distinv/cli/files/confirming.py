@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from select import select
 from typing import Any, NamedTuple
 
-from distinv.cli.output import print_table, say
+from distinv.cli.files.column_table import ColumnTable
+from distinv.cli.files.report import show_preview
+from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.layout_review import LayoutReview
-from distinv.files.questions import QUESTIONS_SHOWN
+from distinv.files.questions import QUESTIONS_SHOWN, answer
+from distinv.files.reviewing.review import LayoutReview
 from distinv.model import Answer, ImportReport, Question
 
 ATTENDANCE_S = 60
 """Time to wait for a first key. Scripts, `ssh -t` and CI jobs have a terminal but no person."""
-_HELP = (
-    "Change a role with NUMBER=ROLE, as in 1=sku. You can also enter location=NAME, encoding=NAME, "
-    "decimal=MARK, or scans=yes if each line is one unit."
-)
+_SKIP = answer("skip these lines, and import the others", on_error="skip")
+_YES = ("y", "yes")
+_NO = ("n", "no")
+_QUIT = ("q", "quit")
 
 
 class Unattended(Exception):
@@ -26,7 +28,7 @@ class Unattended(Exception):
 
 
 class _Attempt(NamedTuple):
-    """The result of reading the file by the current layout."""
+    """The result of reading the file by the current choices."""
 
     report: ImportReport | None
     """The preview, or None if the file could not be read."""
@@ -34,125 +36,182 @@ class _Attempt(NamedTuple):
     problem: str = ""
 
 
-def confirm(
-    review: LayoutReview, preview: Callable[[], ImportReport], show: Callable[[ImportReport], None]
-) -> ImportReport | None:
-    """Return the preview that the person has confirmed, or None if there was nothing to ask.
+class Dialog:
+    """Shows how a file would be read, and applies the person's changes until they confirm."""
 
-    Raises InvalidRequest if the file is unreadable or the person quits, and Unattended.
-    """
-    is_first = True
-    while True:
-        attempt = _attempt(review, preview, is_first=is_first)
-        if is_first and review.is_settled and not _needs_answer(review, attempt):
+    def __init__(
+        self, review: LayoutReview, preview: Callable[[], ImportReport], *, may_skip: bool
+    ) -> None:
+        self._review = review
+        self._preview = preview
+        self._may_skip = may_skip
+        self._table = ColumnTable(review)
+        self._attempt = _Attempt(None)
+        self._shown_report: ImportReport | None = None
+        self._shown_questions: Sequence[Question] | None = None
+        self._offered: dict[str, Answer] = {}
+        """The answers on the screen, by the code that chooses each."""
+
+    def run(self) -> ImportReport | None:
+        """Return the preview that the person has confirmed, or None if there was nothing to ask.
+
+        Raises InvalidRequest if the file is unreadable or the person quits, and Unattended.
+        """
+        self._read_file(is_first=True)
+        if self._review.is_settled and not self._needs_answer():
             return None
-        _show_columns(review)
-        if attempt.report is not None:
-            show(attempt.report)
-        elif attempt.problem:
-            say(f"problem: {attempt.problem}")
-        offered = _offer(attempt.questions)
-        changes = _read(review, offered, may_confirm=attempt.report is not None, is_first=is_first)
-        if not changes:
-            return attempt.report
-        review.change(changes)
-        is_first = False
+        entry = self._first_entry()
+        if entry.lower() in _YES and self._may_confirm():
+            self._show_changes()  # The screen keeps a record of what was confirmed.
+            return self._attempt.report
+        self._apply(entry)
+        self._shown_questions = None  # The table is about to push them off the screen.
+        self._show_changes()
+        while not self._confirms(entry := self._next_entry()):
+            if self._apply(entry):
+                self._show_changes()
+        return self._attempt.report
 
+    def _apply(self, entry: str) -> bool:
+        """Make the change that an entry asks for, and return whether there was one."""
+        changes = self._changes_for(entry)
+        if changes:
+            self._review.change(changes)
+            self._read_file(is_first=False)
+        return bool(changes)
 
-def _attempt(
-    review: LayoutReview, preview: Callable[[], ImportReport], *, is_first: bool
-) -> _Attempt:
-    """Run the preview, and return a failure instead of raising it if the person can correct it."""
-    try:
-        report = preview()
-    except AnswerNeeded as error:
-        return _Attempt(None, error.questions)
-    except InvalidRequest as error:
-        if is_first and review.layout is None:
-            raise  # There are no columns to correct, and no change of the person's to take back.
-        return _Attempt(None, problem=str(error))
-    return _Attempt(report, report.questions)
-
-
-def _needs_answer(review: LayoutReview, attempt: _Attempt) -> bool:
-    """Return whether the import would stop at a question that the person can answer."""
-    if attempt.report is not None and review.options["on_error"] == "skip":
-        return False  # The questions concern single lines, which will be skipped.
-    return any(question.answers for question in attempt.questions)
-
-
-def _show_columns(review: LayoutReview) -> None:
-    if review.layout is None:
-        return
-    rows = [
-        (number, label, " | ".join(review.samples.get(label, ())), role, label in review.guesses)
-        for number, (label, role) in enumerate(review.layout.columns.items(), 1)
-    ]
-    print_table(("#", "column", "sample values", "role", "guessed"), rows)
-    roles = [*review.roles]
-    if "location" in roles:  # A column can then also hold the amounts at one location.
-        roles.append(f"{review.amount}@LOCATION")
-    say(f"roles: {', '.join(roles)}", _HELP)
-
-
-def _offer(questions: Sequence[Question]) -> dict[str, Answer]:
-    """Print the questions, and return their answers by the code that chooses each."""
-    offered: dict[str, Answer] = {}
-    for question in questions[:QUESTIONS_SHOWN]:
-        say(f"question: {question.text}")
-        for answer in question.answers:
-            code = f"a{len(offered) + 1}"
-            offered[code] = answer
-            say(f"  {code}: {answer.label}")
-    return offered
-
-
-def _read(
-    review: LayoutReview, offered: dict[str, Answer], *, may_confirm: bool, is_first: bool
-) -> dict[str, Any]:
-    """Return the changes that the person enters, which are empty for a confirmation."""
-    labels = _labels_by_number(review)
-    prompt = _prompt(may_confirm=may_confirm, has_answers=bool(offered))
-    say(prompt)
-    if is_first:
-        _wait_for_person()
-    while True:
-        line = sys.stdin.readline() or "q"  # The end of the input counts as quitting.
-        name, equals, value = map(str.strip, line.partition("="))
-        name = name.lower()
-        if name in ("q", "quit", "n", "no"):
-            raise InvalidRequest("the layout was not confirmed, so nothing was imported")
-        if name in ("y", "yes") and may_confirm:
-            return {}
-        if name in offered:
-            return dict(offered[name].options)
-        if name in labels:
-            role, _, _location = value.partition("@")
-            if role in review.roles:
-                return {"columns": {labels[name]: value}}
-            say(f"Choose one of these roles: {', '.join(review.roles)}.")
-        elif equals and (setting := _setting(name, value, has_columns=bool(labels))):
-            return setting
+    def _read_file(self, *, is_first: bool) -> None:
+        """Run the preview, and keep any failure that the person can correct."""
+        try:
+            report = self._preview()
+        except AnswerNeeded as error:
+            self._attempt = _Attempt(None, error.questions)
+        except InvalidRequest as error:
+            if is_first and self._review.layout is None:
+                raise  # There are no columns to correct, and no change to take back.
+            self._attempt = _Attempt(None, problem=str(error))
         else:
-            say(_HELP)
-        say(prompt)
+            self._review.show_roles_of(report.layout)
+            self._attempt = _Attempt(report, report.questions)
+
+    def _needs_answer(self) -> bool:
+        """Return whether the import would stop at a question that the person can answer."""
+        if self._attempt.report is not None and not self._blocking_lines():
+            return False  # The questions concern single lines, which will be skipped.
+        return any(question.answers for question in self._attempt.questions)
+
+    def _blocking_lines(self) -> int:
+        """Return the number of invalid lines that would keep the whole file from being imported."""
+        report = self._attempt.report
+        if report is None or self._review.options["on_error"] == "skip":
+            return 0
+        return report.refused
+
+    def _may_confirm(self) -> bool:
+        if self._attempt.report is None:
+            return False
+        return self._review.options["dry_run"] or not self._blocking_lines()
+
+    def _questions(self, limit: int = QUESTIONS_SHOWN) -> list[Question]:
+        """Return the import's first questions, and the dialog's own about invalid lines."""
+        questions = list(self._attempt.questions[:limit])
+        if count := self._blocking_lines():
+            lines = "1 line is" if count == 1 else f"{count} lines are"
+            text = f"{lines} rejected, which stops the whole import"
+            questions.append(Question("line", "", text, (_SKIP,) if self._may_skip else ()))
+        return questions
+
+    def _first_entry(self) -> str:
+        """Find out whether a person is present, before there is a table for them to read.
+
+        This is the only prompt with a time limit. Raises Unattended.
+        """
+        if self._may_confirm():
+            prompt = f"Reading {self._table.summary()}. Press Enter to check, y to confirm, or"
+        else:
+            self._offer(self._questions(limit=1))
+            prompt = "Press Enter to see the file's columns and decide, or"
+        say(f"{prompt} q to quit (unattended in {ATTENDANCE_S} s):")
+        _wait_for_person()
+        return _read_entry()
+
+    def _show_changes(self) -> None:
+        """Print whatever differs from what is already on the screen."""
+        self._table.show_changes()
+        if self._attempt.report is not None:
+            show_preview(self._attempt.report, self._shown_report)
+            self._shown_report = self._attempt.report
+        elif self._attempt.problem:
+            say(f"problem: {self._attempt.problem}")
+        self._offer(self._questions())
+
+    def _offer(self, questions: Sequence[Question]) -> None:
+        """Print the questions with a code for each answer, unless they are unchanged."""
+        if questions == self._shown_questions:
+            return
+        self._shown_questions = questions
+        self._offered = {}
+        for question in questions:
+            say(f"question: {question.text}")
+            for choice in question.answers:
+                code = f"a{len(self._offered) + 1}"
+                self._offered[code] = choice
+                say(f"  {code}: {choice.label}")
+
+    def _next_entry(self) -> str:
+        """List what the person can enter now, and wait for it."""
+        choices = []
+        if self._may_confirm():
+            choices.append("y to confirm")
+        if self._offered:
+            choices.append("an answer such as a1")
+        if self._review.columns:
+            choices.append("a change such as 1=sku")
+        choices.append("? for help")
+        say(f"Enter {', '.join(choices)}, or q to quit:")
+        return _read_entry()
+
+    def _confirms(self, entry: str) -> bool:
+        """Return whether the entry starts the import. Leaving out lines takes a second yes."""
+        if entry.lower() not in _YES:
+            return False
+        if self._may_confirm():
+            return True
+        if not self._blocking_lines() or not self._may_skip:
+            say("The file cannot be imported yet. Answer the question, or correct the problem.")
+            return False
+        say("Import without the rejected lines? Enter y to skip them, n to go back, or q to quit:")
+        if _read_entry(quitting=_QUIT).lower() not in _YES:
+            return False
+        self._review.change(_SKIP.options)
+        return True
+
+    def _changes_for(self, entry: str) -> Mapping[str, Any] | None:
+        """Return the changes that an entry asks for. Print help if it is not understood."""
+        name, equals, value = map(str.strip, entry.partition("="))
+        name = name.lower()
+        if name in ("", *_YES):
+            return None
+        if name in self._offered:
+            return self._offered[name].options
+        if label := self._table.label_of(name):
+            role, _, _location = value.partition("@")
+            if role in self._review.roles:
+                return {"columns": {label: value}}
+            say(f"Choose one of these roles: {', '.join(self._review.roles)}.")
+            return None
+        if equals and (setting := _setting(name, value, has_columns=bool(self._review.columns))):
+            return setting
+        self._table.show_help()
+        return None
 
 
-def _labels_by_number(review: LayoutReview) -> dict[str, str]:
-    """Return the label of each column by the number that the person types for it."""
-    if not review.layout:
-        return {}
-    return {str(number): label for number, label in enumerate(review.layout.columns, 1)}
-
-
-def _prompt(*, may_confirm: bool, has_answers: bool) -> str:
-    choices = []
-    if may_confirm:
-        choices.append("y to confirm")
-    if has_answers:
-        choices.append("an answer such as a1")
-    choices.append("a change")
-    return f"Enter {', '.join(choices)}, or q to quit:"
+def _read_entry(quitting: Sequence[str] = (*_QUIT, *_NO)) -> str:
+    """Wait for a line, however long it takes. Raises InvalidRequest if the person quits."""
+    line = sys.stdin.readline() or "q"  # The end of the input counts as quitting.
+    if line.strip().lower() in quitting:
+        raise InvalidRequest("the layout was not confirmed, so nothing was imported")
+    return line.strip()
 
 
 def _setting(name: str, value: str, *, has_columns: bool) -> dict[str, Any] | None:
@@ -173,7 +232,6 @@ def _wait_for_person() -> None:
     import termios  # Windows has neither of these modules.
     import tty
 
-    say(f"(The import runs unattended in {ATTENDANCE_S} s. Press Enter for more time.)")
     if select([0], [], [], ATTENDANCE_S)[0]:
         return
     mode = termios.tcgetattr(0)

@@ -6,92 +6,107 @@ import argparse
 import logging
 import os
 import sys
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
-from urllib.parse import quote
+from typing import Any, NamedTuple
 
-import msgspec
+from attrs import evolve
 
 from distinv.cli.connection import with_client
-from distinv.cli.files.confirming import Unattended, confirm
+from distinv.cli.files.confirming import Dialog, Unattended
+from distinv.cli.files.remembering import NextFile, Remembered
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
-from distinv.files.layout_review import LayoutReview, config_folder, save_layout
+from distinv.files.reviewing.review import LayoutReview, combined
+from distinv.files.reviewing.saved_layouts import SavedLayouts, config_folder, save_layout
 from distinv.layout import Layout
-from distinv.model import Answer, ImportReport
-
-Show = Callable[[ImportReport], None]
+from distinv.model import ImportReport
 
 
-def import_by_layout(
-    options: argparse.Namespace, given: dict[str, Any], show: Show
-) -> ImportReport:
-    """Import the file with the `given` arguments of `import_file`. `show` prints a preview."""
+class _Result(NamedTuple):
+    report: ImportReport
+    is_confirmed: bool
+    """Whether a person has checked the layout that was used."""
+
+
+def import_by_layout(options: argparse.Namespace, given: dict[str, Any]) -> ImportReport:
+    """Import the file with the `given` arguments of `import_file`."""
     if _is_attended(options):
         with suppress(Unattended):
-            return _run(options, given, show)
+            return _run(options, given, may_ask=True)
         say("note: nobody answered; pass --layout or --guess to skip the wait", to=sys.stderr)
-    return _run(options, given, None)
+    return _run(options, given, may_ask=False)
 
 
-def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) -> ImportReport:
-    """Choose the layout and import. Without `show`, there is no person to ask."""
-    if options.remember:
-        return _run_remembering(options, given, show)
+def _run(options: argparse.Namespace, given: dict[str, Any], *, may_ask: bool) -> ImportReport:
+    """Choose the layout and import. With `--remember`, also save the layout that was used."""
+    if not options.remember:
+        return _import_reviewed(options, given, may_ask=may_ask).report
+    remembered = Remembered(options.remember, given["kind"])
+    saved = None if options.layout else remembered.load()  # An explicit layout replaces it.
+    if saved is None:
+        result = _import_first(options, given, remembered, may_ask=may_ask)
+        _save(result.report, remembered.path)
+        remembered.mark(is_confirmed=result.is_confirmed)
+        return result.report
+    report = _import_remembered(options, given, remembered, saved)
+    if report.layout != saved:
+        _save(report, remembered.path)
+    return report
+
+
+def _import_first(
+    options: argparse.Namespace, given: dict[str, Any], remembered: Remembered, *, may_ask: bool
+) -> _Result:
+    """Import the first file of its kind under a name."""
     if options.layout:
-        return _import(options, given)
-    return _import(options, _reviewed(options, given, show))
-
-
-def _run_remembering(
-    options: argparse.Namespace, given: dict[str, Any], show: Show | None
-) -> ImportReport:
-    """Import by the layout that `--remember` names, and save the layout that was used there."""
-    file_name = quote(os.fsencode(options.remember), safe="")
-    path = config_folder() / "layouts" / f"{file_name}.{given['kind']}.toml"
-    old_mappings = _old_mappings(config_folder(), options.remember)
-    saved = None
-    if options.layout:  # An explicit layout replaces the saved one.
-        report = _import(options, given)
-    elif os.path.exists(path):
-        saved = Layout.load(path)
-        report = _import_by_saved(options, given, saved, old_mappings)
-    elif old_mappings:
-        report = _import(options, _overriding(old_mappings, given))
-    elif options.dry_run or show or _describes_layout(given):
-        report = _import(options, _reviewed(options, given, show))
-    else:
+        return _Result(_import(options, given), is_confirmed=True)
+    mappings = remembered.old_mappings()
+    may_ask = may_ask and not mappings  # A job of release 0.3 has never been prompted.
+    if remembered.other_kinds():
+        mappings = combined(mappings, _next_file(options, given, remembered).shared_mappings())
+    if mappings and not may_ask:
+        return _Result(_import(options, combined(mappings, given)), is_confirmed=False)
+    if not (options.dry_run or may_ask or _describes_layout(given)):
         # The name may be mistyped, and nobody would check the guesses before they are booked.
         raise InvalidRequest(
             f"no layout is saved as {options.remember!r} for this kind; add --dry-run to check and "
             "save one"
         )
-    if report.layout != saved:
-        _save(report, path)
-    return report
+    result = _import_reviewed(options, combined(mappings, given), may_ask=may_ask)
+    if options.dry_run and not options.map and not options.status:
+        # With no mapping to remember, the only purpose of the run is to check and save the guesses.
+        return _Result(result.report, is_confirmed=True)
+    return result
 
 
-def _import_by_saved(
-    options: argparse.Namespace, given: dict[str, Any], saved: Layout, old_mappings: dict[str, Any]
+def _import_remembered(
+    options: argparse.Namespace, given: dict[str, Any], remembered: Remembered, saved: Layout
 ) -> ImportReport:
-    """Import by a saved layout, or by the old mappings if the file's columns do not fit it."""
+    """Import by a remembered layout. Guesses that nobody has confirmed never stop the import."""
     try:
-        return _import(options, {"layout": saved} | given)
-    except AnswerNeeded as error:
-        if not old_mappings or error.questions[0].kind not in ("column", "missing_column"):
+        return _import(options, given | {"layout": saved})
+    except AnswerNeeded as error:  # Nothing has been booked.
+        is_handwritten = saved.format is None  # Every import records the format.
+        if remembered.is_confirmed or is_handwritten or options.guess is False:
             raise
-        # A mapping of an earlier release also suits files with other headings.
-        remembered = old_mappings | {"statuses": saved.statuses}
-        return _import(options, _overriding(remembered, given))
+        layout = _next_file(options, given, remembered).guess_again(saved, error.questions)
+        if layout is None:
+            raise
+    return _import(options, given | {"layout": layout})
 
 
-def _overriding(remembered: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
-    """Combine two sets of arguments. Mappings are merged, and `given` takes precedence."""
-    return Answer("", given).added_to(remembered)
+def _next_file(
+    options: argparse.Namespace, given: dict[str, Any], remembered: Remembered
+) -> NextFile:
+    return NextFile(remembered, Path(options.file), _location_names(options), given)
+
+
+def _location_names(options: argparse.Namespace) -> list[str]:
+    locations = with_client(options, lambda client: client.list_locations())
+    return [location.name for location in locations]
 
 
 def _describes_layout(given: dict[str, Any]) -> bool:
@@ -109,38 +124,45 @@ def _is_attended(options: argparse.Namespace) -> bool:
     return os.isatty(0) and sys.stdout.isatty() and not (options.json or options.guess)
 
 
-def _reviewed(
-    options: argparse.Namespace, given: dict[str, Any], show: Show | None
-) -> dict[str, Any]:
-    """Add the layout that a person confirms now, or has confirmed for these headings before."""
-    review = LayoutReview(given, config_folder() / "layouts" / "confirmed")
-    if options.guess or options.columns:
-        return given
-    if show is None and not review.saved():
-        return given  # Nobody can confirm a layout now, and nobody has done so before.
-    locations = with_client(options, lambda client: client.list_locations())
-    location_names = [location.name for location in locations]
-    open_file = partial(review.open, Path(options.file), location_names)
+def _import_reviewed(
+    options: argparse.Namespace, given: dict[str, Any], *, may_ask: bool
+) -> _Result:
+    """Import by the layout that a person confirms now, or has confirmed for such files before."""
+    if options.layout or options.guess or options.columns:
+        return _Result(_import(options, given), is_confirmed=False)
+    review = LayoutReview(given, SavedLayouts(config_folder() / "layouts" / "confirmed"))
+    if may_ask:
+        if preview := _confirm(options, review):
+            _save(preview, review.path)
+            report = _import(options, review.arguments)
+            return _Result(evolve(report, unconfirmed=()), is_confirmed=True)
+    elif review.saved_layouts.paths(given["kind"]):
+        review.find_saved(Path(options.file), _location_names(options))
+    match = review.match
+    if match is None:
+        return _Result(_import(options, given), is_confirmed=False)
+    if match.doubt or (options.guess is False and not match.is_exact):
+        cause = match.doubt or "the headings differ from those of a confirmed layout"
+        raise InvalidRequest(
+            f"{cause}; confirm this file at a terminal, use that layout with --layout "
+            f"{match.path}, or ignore it with --guess"
+        )
+    say(f"note: using the layout in {match.path}", to=sys.stderr)
+    return _Result(_import(options, review.arguments), is_confirmed=match.is_exact)
+
+
+def _confirm(options: argparse.Namespace, review: LayoutReview) -> ImportReport | None:
+    """Run the dialog. Return the confirmed preview, or None if there was nothing to ask."""
+    locations = _location_names(options)
 
     def preview() -> ImportReport:
-        open_file()
+        review.open(Path(options.file), locations)
         return _import(options, review.arguments | {"dry_run": True, "refused_to": None})
 
-    if show is None:
-        open_file()
-        if not review.is_saved:
-            return given
-        if not review.is_settled:
-            raise InvalidRequest(
-                "the layout that was confirmed for such files has no headings or sets a location; "
-                f"use it with --layout {review.path}, or ignore it with --guess"
-            )
-    elif report := confirm(review, preview, show):
-        _save(report, review.path)
-        return review.arguments
-    if review.is_saved:
-        say(f"note: using the layout in {review.path}", to=sys.stderr)
-    return review.arguments
+    # Partitions can skip lines only in an import that starts over when it is repeated.
+    restarts = review.options["kind"] == "set" and options.import_id is None
+    may_skip = restarts or getattr(options, "partitions", None) is None
+    return Dialog(review, preview, may_skip=may_skip).run()
 
 
 def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportReport:
@@ -149,12 +171,13 @@ def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportRep
     def mute(record: logging.LogRecord) -> bool:
         return False
 
+    activity = "checking" if arguments["dry_run"] else "importing"
     # The library's warning about guesses gives advice for Python programs.
     logger = logging.getLogger("distinv.files")
     logger.addFilter(mute)
     try:
         with progress_bar(counts=True) as show:
-            progress = None if show is None else partial(show, f"importing {options.file}")
+            progress = None if show is None else partial(show, f"{activity} {options.file}")
             return with_client(
                 options,
                 lambda client: client.import_file(options.file, progress=progress, **arguments),
@@ -170,23 +193,3 @@ def _save(report: ImportReport, path: Path) -> None:
         say(f"note: saved the layout in {path}", to=sys.stderr)
     except StorageError as error:
         say(f"warning: the layout was not saved: {error}", to=sys.stderr)
-
-
-def _old_mappings(folder: Path, name: str) -> dict[str, dict[str, str]]:
-    """Return the `columns` and `statuses` that `--remember` saved up to release 0.3."""
-    mappings = {}
-    for argument in ("columns", "statuses"):
-        mapping = _read_kept(folder / f"{argument}.json").get(name)
-        if mapping:
-            mappings[argument] = mapping
-    return mappings
-
-
-def _read_kept(path: Path) -> dict[str, dict[str, str]]:
-    """Return the saved mappings in a file, by name. Raises InvalidRequest."""
-    try:
-        if not path.exists():
-            return {}
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, dict[str, str]])
-    except (OSError, msgspec.DecodeError) as error:
-        raise InvalidRequest(f"cannot read {path}: {error}. Fix or delete the file") from None

@@ -11,12 +11,35 @@ if TYPE_CHECKING:
     from distinv.model import ImportReport
 
 _ROWS_SHOWN = 20
+_PREVIEW_ROWS = 5
+"""Longer tables would push the columns off the screen while a person checks them."""
 _NAMES_SHOWN = 5
 
 
-def show_preview(preview: ImportReport) -> None:
-    """Print a dry run with its totals, by which a person can tell a wrongly read column."""
-    show_details(preview)
+def show_preview(preview: ImportReport, earlier: ImportReport | None) -> None:
+    """Print the parts of a dry run that differ from the `earlier` one, which is on the screen."""
+
+    def has_changed(*fields: str) -> bool:
+        return any(getattr(preview, name) != getattr(earlier, name, None) for name in fields)
+
+    for note in preview.notes:
+        if earlier is None or note not in earlier.notes:
+            say(f"note: {note}")
+    if has_changed("new_items", "new_locations"):
+        _show_new_names(preview)
+    if has_changed("statuses"):
+        _show_statuses(preview)
+    if has_changed("largest_changes"):
+        _show_largest_changes(preview, _PREVIEW_ROWS)
+    if has_changed("errors"):
+        _show_errors(preview, _PREVIEW_ROWS)
+    if has_changed("totals"):
+        _show_totals(preview)
+    say(summary_of(preview))
+
+
+def _show_totals(preview: ImportReport) -> None:
+    """Print the totals, by which a person can tell a wrongly read column."""
     rows = [
         (location, f"{total:f}", unit)
         for location, totals in preview.totals.items()
@@ -24,7 +47,6 @@ def show_preview(preview: ImportReport) -> None:
     ]
     if rows:
         print_table(("location", "total units", "unit"), rows)
-    say(summary_of(preview))
 
 
 def show_details(report: ImportReport) -> None:
@@ -71,24 +93,24 @@ def _show_statuses(report: ImportReport) -> None:
         say(f"… and {len(report.statuses) - len(rows)} more")
 
 
-def _show_largest_changes(report: ImportReport) -> None:
+def _show_largest_changes(report: ImportReport, limit: int | None = None) -> None:
     if not report.largest_changes:
         return
     rows = [
         (change.sku, change.location, change.before, change.after)
-        for change in report.largest_changes
+        for change in report.largest_changes[:limit]
     ]
     title = f"{report.level_change_count} levels would change; the largest changes:"
     print_table(("sku", "location", "before", "after"), rows, title=title)
 
 
-def _show_errors(report: ImportReport) -> None:
+def _show_errors(report: ImportReport, limit: int = _ROWS_SHOWN) -> None:
     if not report.errors:
         return
     # The answers follow the table, because options that a table has wrapped cannot be pasted.
     rows = [
         (error.line, error.code, error.question.text if error.question else error.message)
-        for error in report.errors[:_ROWS_SHOWN]
+        for error in report.errors[:limit]
     ]
     print_table(("line", "code", "message"), rows)
     if report.refused > len(rows):

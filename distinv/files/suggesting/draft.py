@@ -11,13 +11,18 @@ from typing import Any
 from attrs import evolve, frozen
 
 from distinv.errors import AnswerNeeded
+from distinv.files.reading.cell_formats import folded
+from distinv.files.reading.columns import Columns, Wanted
 from distinv.files.reading.import_rows import COUNTED, kind_of
 from distinv.files.reading.opening import check_options
 from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.detection import open_table
-from distinv.files.suggesting.guessed_table import first_roles
+from distinv.files.suggesting.guessed_table import GuessedTable, first_roles
+from distinv.files.suggesting.titles import find_mentions
 from distinv.files.words import flag_key, status_key
 from distinv.layout import IGNORE, Layout
+from distinv.model import Question
 
 SAMPLES = 3
 _SAMPLED_ROWS = 1_000
@@ -33,6 +38,17 @@ class Draft:
     roles: tuple[str, ...]
     """The roles to choose from."""
     unconfirmed: tuple[str, ...]
+    questions: tuple[Question, ...]
+    """The open questions about the headings and the title. The layout answers none of them."""
+    title_location: str | None
+    """The location that the title or the sheet's name most likely means."""
+    is_complete: bool
+    """Whether every required column was found."""
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether the headings leave nothing for a person to check."""
+        return not self.unconfirmed and not self.questions
 
 
 def draft(
@@ -47,44 +63,120 @@ def draft(
 
     Raises InvalidRequest for an unreadable file, and AnswerNeeded if roles cannot settle a doubt.
     """
-    wanted = COUNTED if kind == "count" else kind_of(kind, None).wanted
+    wanted = _wanted_by(kind)
     options = ReadingOptions(**reading)
     check_options(options)
     table = open_table(Path(path), wanted, kind, options, locations, is_draft=True)
-    doubts = _doubtful_roles(table)
+    _read_rows(table)
     layout = table.used_layout(in_units)
-    roles = {label: role or IGNORE for label, role in {**layout.columns, **doubts}.items()}
+    roles = dict(layout.columns)
     samples = _sample_values(table)
     for label in samples:  # A column without a heading is listed only if it has values.
         roles.setdefault(label, IGNORE)
+    # The table took first answers to find its headings. A person must not confirm those unseen.
+    questions = _heading_questions(table)
+    undecided = dict.fromkeys(first_roles(questions), IGNORE)
+    roles |= undecided
+    location = layout.location
+    if title_question := _title_question(table):
+        # Its answers name the quantity's column, so it waits until that is decided.
+        questions = questions or [title_question]
+        location = None
     knows_no_column = not layout.heading_row and not table.columns.cells
-    unconfirmed = roles if knows_no_column else table.unconfirmed | doubts
+    unconfirmed = roles if knows_no_column else table.unconfirmed | undecided
+    missing = Columns(list(roles), wanted).choose(roles).missing
     return Draft(
-        layout=evolve(layout, words=table.layout.words, columns=roles),
+        layout=evolve(
+            layout,
+            words=table.layout.words,
+            columns=roles,
+            location=location,
+            guessed={**layout.guessed, **{f"columns.{label}": IGNORE for label in undecided}},
+        ),
         samples={label: samples.get(label, []) for label in roles},
         roles=(*wanted.all, IGNORE),
         unconfirmed=tuple(unconfirmed),
+        questions=tuple(questions),
+        title_location=layout.location,
+        is_complete=layout.scans or not missing,
     )
 
 
-def _doubtful_roles(table: Table) -> dict[str, str]:
-    """Read all rows, and return the roles from the first answer to each question that they raise.
+def roles_by_heading(
+    headings: Sequence[str], kind: str, locations: Sequence[str]
+) -> dict[str, str]:
+    """Return the roles that headings alone suggest. An ambiguous heading gets the role ""."""
+    wanted = _wanted_by(kind)
+    roles: dict[str, str] = {}
+    while True:  # Each round sets aside the ambiguous headings, so that the others get a role.
+        try:
+            chosen = Columns(list(headings), wanted).choose(roles)
+            columns = find_columns(chosen, locations, create=False)
+            break
+        except AnswerNeeded as error:
+            ambiguous = first_roles(error.questions).keys() - roles.keys()
+            if not ambiguous:
+                return roles
+            roles |= dict.fromkeys(sorted(ambiguous), "")
+    for role, positions in columns.cells.items():
+        roles |= dict.fromkeys(map(columns.label, positions), role)
+    for location, positions in columns.by_location.items():
+        roles |= dict.fromkeys(map(columns.label, positions), f"{wanted.amount}@{location}")
+    return roles
 
-    Raises AnswerNeeded for a question that the person cannot answer by correcting a role.
+
+def _wanted_by(kind: str) -> Wanted:
+    """Return the columns of a kind of import. `kind_of` would need a stocktake for a count."""
+    return COUNTED if kind == "count" else kind_of(kind, None).wanted
+
+
+def _read_rows(table: Table) -> None:
+    """Read all rows, which adds JSON keys and the words of statuses to the table's layout.
+
+    The preview will raise the rows' questions again. Only one about the encoding is raised here,
+    because it makes the headings and samples unreliable.
     """
     is_readable = table.is_json or table.has_scans or not table.columns.missing
     if not is_readable:
-        return {}
+        return
     try:
         for _ in table.rows():
             pass
     except AnswerNeeded as error:
-        if error.questions[0].kind in ("encoding", "location"):
+        if error.questions[0].kind == "encoding":
             raise
-        # The person chooses a missing column, because its first answer is too weak a guess.
-        doubts = [question for question in error.questions if question.kind != "missing_column"]
-        return first_roles(doubts)
-    return {}
+
+
+def _heading_questions(table: GuessedTable) -> list[Question]:
+    """Return what an unattended import would ask about the headings."""
+    if table.is_json:  # Two keys compete only if one object has both.
+        rows = islice(table.source(0, 0), _SAMPLED_ROWS)
+        heading_sets = list(dict.fromkeys(tuple(row.cells) for row in rows))
+    elif table.layout.heading_row:
+        heading_sets = [tuple(table.headings)]
+    else:
+        return []
+    unattended = evolve(table, is_draft=False)
+    try:
+        for headings in heading_sets:
+            unattended.find_columns(headings)
+    except AnswerNeeded as error:
+        return list(error.questions)
+    return []
+
+
+def _title_question(table: Table) -> Question | None:
+    """Return the question about the location that the draft took from a title, if in doubt."""
+    sheet = table.layout.sheet or ""
+    if not table.location or folded(table.location) == folded(sheet):
+        return None  # Every import accepts a sheet that is named exactly after a location.
+    mention = next(find_mentions(table, sheet), None)
+    if mention is None:
+        return None
+    if table.kind == "set" and len(mention.names) == 1:
+        # A stock list is about the location in its title, whereas goods may also come from there.
+        return None
+    return mention.question(table)
 
 
 def _sample_values(table: Table) -> dict[str, list[str]]:

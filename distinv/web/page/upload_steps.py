@@ -6,25 +6,24 @@ The caller must hold the upload's lock.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from shutil import copyfileobj
 
 import anyio.to_thread
 
+from distinv._util.messages import text_of
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
-from distinv.files.layout_review import save_layout
 from distinv.model import ImportReport
+from distinv.web.page import upload_layouts
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
 from distinv.web.page.visit import Visit
 from distinv.web.temporary import StoredFile, temporary_path
-
-LAYOUTS_MAX = 200
-"""Number of saved layouts for each kind of import. The least recently used one is deleted."""
 
 
 async def preview(visit: Visit, upload: UploadedFile) -> None:
@@ -42,7 +41,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     except AnswerNeeded as error:
         upload.questions = error.questions
     except (InvalidRequest, NotFound) as error:
-        upload.problem = str(error).replace(f"{upload.review.folder}/", "")
+        upload.problem = text_of(error)
     else:
         upload.was_booked_before = kind in ("receive", "adjust") and await _has_begun(visit, report)
         upload.report = report
@@ -93,15 +92,15 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
 def _save_layout(upload: UploadedFile, report: ImportReport) -> None:
     assert report.layout is not None
     try:
-        save_layout(report.layout, upload.review.path)
-        for path in upload.review.saved()[:-LAYOUTS_MAX]:
-            path.unlink(missing_ok=True)
+        upload.layout_change = upload_layouts.save(report.layout, upload.review.path)
     except (StorageError, OSError):
         upload.is_layout_lost = True
 
 
-async def undo(visit: Visit, upload: UploadedFile) -> None:
-    """Take back what this upload has booked. Raises DistinvError."""
+async def undo(
+    visit: Visit, upload: UploadedFile, layout_changes: Sequence[upload_layouts.LayoutChange]
+) -> None:
+    """Take back what this upload has booked, and the layout that it saved. Raises DistinvError."""
     assert upload.report is not None
     with suppress(NotFound):  # An import that changed nothing is not in the history.
         upload.undo = await undo_import(
@@ -111,6 +110,12 @@ async def undo(visit: Visit, upload: UploadedFile) -> None:
             after=upload.booked_after,
         )
         await visit.catch_up(upload.undo.seq)
+    upload.is_layout_lost = False
+    if upload.layout_change is not None:
+        try:
+            await anyio.to_thread.run_sync(upload.layout_change.undo, layout_changes)
+        except (StorageError, OSError):
+            upload.is_layout_lost = True
     upload.state = "undone"
     upload.rejected = None
 
@@ -122,7 +127,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
     with temporary_path(f"file{suffix}", upload.name) as path:
         rest = path.with_name("rejected.csv")
         await anyio.to_thread.run_sync(_copy, upload.content, path)
-        if upload.review.layout is None:
+        if dry_run:  # A booking reads the file exactly as its preview did.
             locations = [location.name for location in await visit.client.list_locations()]
             await anyio.to_thread.run_sync(upload.review.open, path, locations)
         report = await visit.client.import_file(
@@ -133,6 +138,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
             refused_to=rest,
             **upload.options,
         )
+        upload.review.show_roles_of(report.layout)
         upload.rejected = None
         if report.refused:
             upload.rejected = await anyio.to_thread.run_sync(

@@ -12,9 +12,11 @@ from typing import Any, Literal
 
 import anyio
 
-from distinv.files.layout_review import LayoutReview, config_folder
+from distinv.files.reviewing.review import LayoutReview
+from distinv.files.reviewing.saved_layouts import SavedLayouts
 from distinv.model import Answer, ImportReport, Question, UndoReport
 from distinv.web.page.language import Language
+from distinv.web.page.upload_layouts import LayoutChange
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile
 
@@ -31,7 +33,9 @@ BOOKED_AGE_S = 12 * 3600
 class UploadedFile:
     """A file and the state of its import."""
 
-    def __init__(self, name: str, content: StoredFile, kind: dict[str, Any]) -> None:
+    def __init__(
+        self, name: str, content: StoredFile, kind: dict[str, Any], layouts: SavedLayouts
+    ) -> None:
         self.id = secrets.token_hex(8)
         self.name = name
         self.uploaded_at = datetime.now(UTC)
@@ -39,9 +43,11 @@ class UploadedFile:
         """The file, until it is booked."""
         self.rejected: StoredFile | None = None
         """The rejected lines of the latest preview or booking."""
+        self._layouts = layouts
         self.restart(kind)
+        self.layout_change: LayoutChange | None = None
         self.is_layout_lost = False
-        """Whether the confirmed layout could not be saved."""
+        """Whether the confirmed layout could not be saved, or not be withdrawn by Undo."""
         self.state: Literal["preview", "begun", "booked", "undone"] = "preview"
         self.revision = 0
         """Number of changes so far. A form acts only on the revision that it showed."""
@@ -62,8 +68,7 @@ class UploadedFile:
 
     def restart(self, kind: dict[str, Any]) -> None:
         """Forget all choices. `kind` holds the arguments `kind` and `count` of `import_file`."""
-        # Visitors have a folder of their own, so that they cannot change a scheduled import.
-        self.review = LayoutReview(kind, config_folder() / "layouts" / "page")
+        self.review = LayoutReview(kind, self._layouts)
         self.answered: list[tuple[Question, Answer]] = []
 
     @property
@@ -122,6 +127,10 @@ class UploadStore:
         self._owners[upload] = owner
         self._owners = {stored: self._owners[stored] for stored in kept}
         return True
+
+    def layout_changes(self) -> list[LayoutChange]:
+        """Return the changes that the bookings of all visitors have made to their layouts."""
+        return [upload.layout_change for upload in self._owners if upload.layout_change]
 
     def remove(self, upload: UploadedFile) -> None:
         self._owners.pop(upload, None)

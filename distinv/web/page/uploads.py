@@ -20,6 +20,7 @@ from distinv.web.page import upload_steps
 from distinv.web.page.language import FormError
 from distinv.web.page.multipart import read_form
 from distinv.web.page.spreadsheets import attachment
+from distinv.web.page.upload_layouts import layouts_of
 from distinv.web.page.upload_store import UploadedFile, UploadStore, cannot_store
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.problems import RequestError
@@ -108,7 +109,7 @@ class _Uploads:
                     return visit.redirect("/ui/files")
                 with self._working(visit):
                     try:
-                        await _step(visit, upload, action)
+                        await _step(visit, upload, action, self._store)
                     finally:
                         upload.touch()
         except (DistinvError, FormError, RequestError) as error:
@@ -149,7 +150,9 @@ async def _read_upload(visit: Visit) -> UploadedFile:
     content.finish()
     if not content.size:
         raise FormError(_("The file is empty.") if name else _("Choose a file."))
-    return UploadedFile(name[-_NAME_CHARS_MAX:], content, _chosen_kind(visit))
+    return UploadedFile(
+        name[-_NAME_CHARS_MAX:], content, _chosen_kind(visit), layouts_of(visit.claims)
+    )
 
 
 def _chosen_kind(visit: Visit) -> dict[str, Any]:
@@ -173,11 +176,11 @@ def _is_due(visit: Visit, upload: UploadedFile, action: str) -> bool:
     return action != "undo"
 
 
-async def _step(visit: Visit, upload: UploadedFile, action: str) -> None:
+async def _step(visit: Visit, upload: UploadedFile, action: str, store: UploadStore) -> None:
     if action == "book":
         return await upload_steps.book(visit, upload, as_new="as_new" in visit.form)
     if action == "undo":
-        return await upload_steps.undo(visit, upload)
+        return await upload_steps.undo(visit, upload, store.layout_changes())
     if action == "restart":
         upload.restart(_chosen_kind(visit))
     elif action == "answer":
@@ -199,11 +202,8 @@ def _take_answers(visit: Visit, upload: UploadedFile) -> None:
 
 def _take_columns(visit: Visit, upload: UploadedFile) -> None:
     """Apply the form with the columns. Only a changed role counts as the visitor's decision."""
-    layout = upload.review.layout
-    if layout is None:
-        return
     roles = {}
-    for number, (heading, shown_role) in enumerate(layout.columns.items()):
+    for number, (heading, shown_role) in enumerate(upload.review.columns.items()):
         chosen_role = visit.form.get(f"column-{number}", shown_role)
         if chosen_role != shown_role:
             roles[heading] = chosen_role

@@ -1,0 +1,120 @@
+"""The columns of a file and their roles, as the dialog of `distinv import` shows them."""
+
+from __future__ import annotations
+
+from distinv.cli.output import print_table, say
+from distinv.files.reviewing.comparing import DESCRIPTIVE_ROLES
+from distinv.files.reviewing.review import LayoutReview
+
+ROLE_MEANINGS = {
+    "sku": "the item's code",
+    "quantity": "number of units",
+    "on_hand": "units in stock",
+    "location": "branch or warehouse",
+    "unit": "such as kg or m",
+    "reason": "why the stock changed",
+    "reference": "order or delivery number",
+    "note": "text for the history",
+    "occurred_at": "when it happened",
+    "date": "day of the order",
+    "name": "the item's name",
+    "scale": "decimal places of the item",
+    "attributes": "item details as JSON",
+    "discontinued": "yes if no longer stocked",
+    "barcode": "such as an EAN",
+    "reorder_point": "stock that counts as low",
+    "direction": "words for in and out",
+    "status": "whether the line counts",
+    "cancelled": "marks cancelled orders",
+    "returned_quantity": "units returned so far",
+    "cancelled_quantity": "units cancelled so far",
+    "sale_reference": "order that a return is for",
+    "pack_size": "units per pack",
+    "subtract": "units to take away",
+    "tracked": "yes if the line counts",
+    "untracked": "yes to skip the line",
+    "lot": "batch or bin, added up",
+    "variant": "appended to the item's code",
+    "ignore": "not read",
+}
+_SETTINGS = (
+    ("location=NAME", "book lines without a location there"),
+    ("scans=yes", "count each line as one unit"),
+    ("decimal=,", "read 1,5 as one and a half"),
+    ("encoding=NAME", "fix garbled letters, such as with cp1252"),
+)
+
+
+class ColumnTable:
+    """Prints the table of columns once, and afterward only the roles that change."""
+
+    def __init__(self, review: LayoutReview) -> None:
+        self._review = review
+        self._shown_roles: dict[str, str] = {}
+        self._shown_location: str | None = None
+
+    def label_of(self, typed_number: str) -> str | None:
+        """Return the heading of the column with this number, if there is one."""
+        labels = {str(number): label for number, label in enumerate(self._review.columns, 1)}
+        return labels.get(typed_number)
+
+    def summary(self) -> str:
+        """Return a phrase with the roles that affect the stock, and the location."""
+        parts = []
+        for label, role in self._review.columns.items():
+            if role not in DESCRIPTIVE_ROLES:
+                parts.append(f"{label!r:.30} as {role}")
+        if self._location:
+            parts.append(f"at {self._location!r}")
+        return ", ".join(parts)
+
+    @property
+    def _location(self) -> str | None:
+        layout = self._review.layout
+        return layout.location if layout else None
+
+    def show_changes(self) -> None:
+        roles = self._review.columns
+        if roles and roles.keys() != self._shown_roles.keys():
+            self._show_table()
+        else:
+            for number, (label, role) in enumerate(roles.items(), 1):
+                if role != self._shown_roles[label]:
+                    say(f"column {number}, {label!r}, is now {_explained(role)}")
+        if self._location != self._shown_location:
+            say(f"location of lines that name none: {self._location or 'the default'}")
+        self._shown_roles = dict(roles)
+        self._shown_location = self._location
+
+    def _show_table(self) -> None:
+        review = self._review
+        if review.match is not None:
+            headings = "these" if review.match.is_exact else "similar"
+            say(f"The roles are those that were confirmed for {headings} headings.")
+        rows = []
+        for number, (label, role) in enumerate(review.columns.items(), 1):
+            samples = " | ".join(review.samples.get(label, ()))
+            rows.append((number, label, samples, _explained(role), label in review.guesses))
+        print_table(("#", "column", "sample values", "role", "guessed"), rows)
+        unused_roles = [role for role in review.roles if role not in review.columns.values()]
+        say(f"other roles (? explains them): {', '.join(unused_roles)}")
+
+    def show_help(self) -> None:
+        """Print every change that the person can enter."""
+        review = self._review
+        roles = list(review.roles)
+        if "location" in roles:  # A column can then also hold the amounts at one location.
+            roles.append(f"{review.amount}@NAME")
+        rows = [(f"NUMBER={role}", _meaning(role)) for role in roles]
+        title = "Give a column a role, as in 1=sku, or change a setting:"
+        print_table(("enter", "meaning"), [*rows, *_SETTINGS], title=title)
+
+
+def _meaning(role: str) -> str:
+    name, _, location = role.partition("@")
+    meaning = ROLE_MEANINGS.get(name, "unknown role")  # A saved layout can be edited by hand.
+    return f"{meaning} at {location}" if location else meaning
+
+
+def _explained(role: str) -> str:
+    return f"{role} ({_meaning(role)})"

@@ -1,0 +1,101 @@
+"""Compare a saved layout with the one that is suggested for a file whose headings have changed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import evolve
+
+from distinv.files.reading.columns import positions_of
+from distinv.layout import IGNORE, Layout
+
+DESCRIPTIVE_ROLES = frozenset((IGNORE, "name", "note"))
+"""The roles that have no effect on the stock."""
+_SETTINGS = (
+    "encoding",
+    "decimal",
+    "in_units",
+    "repeated_lines",
+    "unmatched_returns",
+    "negative_stock",
+)
+"""The settings that describe the source of a file, whichever columns it has."""
+
+
+def roles_in(layout: Layout, roles: Mapping[str, str]) -> dict[str, str]:
+    """Return those `roles` whose headings the layout has, in the layout's spelling."""
+    headings = list(layout.columns)
+    positions = positions_of(roles, headings)
+    return {headings[position]: roles[label] for label, position in positions.items()}
+
+
+def similarity(saved: Layout, suggested: Layout) -> float:
+    """Return the share of headings that both layouts have, or 0 if they are for unrelated files."""
+    shared = roles_in(saved, suggested.columns)
+    if len(shared) < 2 or not saved.heading_row:
+        return 0  # Almost all files share one heading, or the names of numbered columns.
+    share = len(shared) / (len(saved.columns) + len(suggested.columns) - len(shared))
+    essential = {label for label, role in saved.columns.items() if role not in DESCRIPTIVE_ROLES}
+    if share >= 0.5 or essential <= shared.keys():
+        return share
+    return 0
+
+
+def disputed_columns(saved: Layout, suggested: Layout) -> list[str]:
+    """Return the shared headings whose two roles could give different stock."""
+    disputed = []
+    for label, saved_role in roles_in(suggested, saved.columns).items():
+        both_roles = {saved_role, suggested.columns[label]}
+        if len(both_roles) == 2 and not both_roles <= DESCRIPTIVE_ROLES:
+            disputed.append(label)
+    return disputed
+
+
+def lost_columns(saved: Layout, suggested: Layout) -> list[str]:
+    """Return the saved headings that affect the stock, but are gone and have no replacement."""
+    present = roles_in(saved, suggested.columns)
+    dispensable_roles = DESCRIPTIVE_ROLES | set(suggested.columns.values())
+    tested = {label for rule in saved.skip for label in rule.headings}
+    lost = []
+    for label, role in saved.columns.items():
+        is_needed = role not in dispensable_roles or label in tested
+        if is_needed and label not in present:
+            lost.append(label)
+    return lost
+
+
+def carried_over(saved: Layout, suggested: Layout, kept_roles: Mapping[str, str]) -> Layout:
+    """Return the suggested layout, completed by what was saved for earlier files of its source.
+
+    `kept_roles` are the saved roles that replace the suggested ones. Each entry that is carried
+    over stays a guess or a decision, as it was in `saved`.
+    """
+    settings = {}
+    for name in _SETTINGS:
+        if getattr(suggested, name) is None or saved.is_decision(name):
+            settings[name] = getattr(saved, name)
+    if saved.location:
+        settings["location"] = saved.location
+    roles = roles_in(suggested, kept_roles)
+    entries = set(settings)
+    entries.update(f"columns.{label}" for label in roles)
+    entries.update(f"statuses.{word}" for word in saved.statuses)
+
+    guessed = {entry: value for entry, value in suggested.guessed.items() if entry not in entries}
+    guessed |= {entry: value for entry, value in saved.guessed.items() if entry in entries}
+    decided = {*suggested.decided, *entries.intersection(saved.decided)}
+    rules = [rule for rule in saved.skip if set(rule.headings) <= suggested.columns.keys()]
+    rules += [rule for rule in suggested.skip if rule not in rules]
+    return evolve(
+        suggested,
+        columns={**suggested.columns, **roles},
+        statuses={**suggested.statuses, **saved.statuses},
+        words={**suggested.words, **saved.words},
+        times={**suggested.times, **saved.times},
+        titles={**suggested.titles, **saved.titles},
+        free_text=tuple(sorted({*suggested.free_text, *saved.free_text})),
+        skip=tuple(rules),
+        guessed=guessed,
+        decided=tuple(sorted(decided)),
+        **settings,
+    )

@@ -1,0 +1,106 @@
+"""Choose the confirmed layout for a file: that of its headings, or else of the most similar ones.
+
+A file with similar headings is either a changed export from the same source, which needs the
+person's corrections, or comes from another source, which must not get them. If both readings are
+plausible and give different stock, the match has a doubt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from distinv._util.messages import Message
+from distinv.files.reviewing.comparing import (
+    DESCRIPTIVE_ROLES,
+    carried_over,
+    disputed_columns,
+    lost_columns,
+    similarity,
+)
+from distinv.files.reviewing.saved_layouts import file_name_of
+from distinv.layout import Layout
+
+if TYPE_CHECKING:
+    from distinv.files.suggesting.draft import Draft
+
+
+@frozen(kw_only=True)
+class Match:
+    """A confirmed layout, prepared for the present file."""
+
+    path: Path
+    layout: Layout
+    is_exact: bool
+    """Whether the layout was confirmed for the same headings."""
+    doubt: str = ""
+    """The reason why the layout must not be used without a person, if there is one."""
+
+
+def exact_match(path: Path, draft: Draft) -> Match:
+    """Load the layout that was confirmed for the draft's headings. Raises InvalidRequest."""
+    # A person may import each sheet of a workbook in turn, so the last choice says nothing.
+    layout = evolve(Layout.load(path), sheet=None)
+    if not draft.unconfirmed and not layout.grouped:
+        # Files from any source, including exports, have distinv's own headings.
+        layout = evolve(layout, in_units=None, decimal=None)
+    return Match(path=path, layout=layout, is_exact=True, doubt=_doubt_of_origin(layout, draft))
+
+
+def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
+    """Return the confirmed layout whose headings most resemble the draft's, if any concerns it."""
+    shares = {path: similarity(layout, draft.layout) for path, layout in layouts.items()}
+    best_share = max(shares.values(), default=0)
+    if not best_share:
+        return None
+    *rivals, path = [path for path, share in shares.items() if share == best_share]
+    saved = evolve(layouts[path], sheet=None)
+    if path.name == file_name_of(saved, saved.location):
+        saved = evolve(saved, location=None)  # The location came from that file's title.
+
+    # Among equally similar layouts, a correction in any one of them is a reason to ask.
+    corrected = _corrected_guesses(saved, draft)
+    for rival in rivals:
+        disputed = disputed_columns(layouts[rival], saved)
+        corrected += [label for label in disputed if label in draft.layout.columns]
+    if corrected:
+        doubt = Message(
+            "the headings differ from those of a confirmed layout, in which the role of "
+            "{label!r:.60} was corrected",
+            label=corrected[0],
+        )
+        return Match(path=path, layout=saved, is_exact=False, doubt=doubt)
+    if draft.is_certain:
+        return None  # The file explains itself, so it needs nothing from another layout.
+    layout = saved  # By this layout, the import asks about each changed heading that matters.
+    if not disputed_columns(saved, draft.layout) and not lost_columns(saved, draft.layout):
+        layout = saved if draft.questions else carried_over(saved, draft.layout, saved.columns)
+    return Match(path=path, layout=layout, is_exact=False, doubt=_doubt_of_origin(saved, draft))
+
+
+def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:
+    """Return the columns that the draft would book, but that a person gave another role."""
+    corrected = []
+    for label in disputed_columns(saved, draft.layout):
+        is_booked = draft.layout.columns[label] not in DESCRIPTIVE_ROLES
+        entry = f"columns.{label}"
+        is_mapped_now = draft.layout.is_decision(entry)  # An option outranks both.
+        if is_booked and not is_mapped_now and not saved.is_guess(entry):
+            corrected.append(label)
+    return corrected
+
+
+def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
+    """Return why headings cannot show that the layout is meant for this file, or else ""."""
+    located_roles = [role for role in layout.columns.values() if "@" in role]
+    location = layout.location
+    if len(located_roles) == 1:  # With a column for each location, the headings do show it.
+        location = located_roles[0].partition("@")[2]
+    if layout.heading_row and location in (None, draft.title_location):
+        return ""
+    return Message(
+        "the layout that was confirmed for such files has no headings or sets a location"
+    )

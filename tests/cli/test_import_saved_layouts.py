@@ -1,0 +1,183 @@
+"""The dialog of `distinv import`, and its saved layouts when the files change."""
+
+from __future__ import annotations
+
+import io
+
+import pytest
+
+from distinv import InventoryStore, Layout
+from distinv.cli.files import confirming, import_run
+from distinv.cli.files.column_table import ROLE_MEANINGS
+from distinv.files.reading.import_rows import FILE_KINDS
+
+
+@pytest.fixture
+def store():
+    with InventoryStore() as store:
+        store.put_location("north")
+        store.put_location("south")
+        store.put_item("MUG")
+        store.put_item("CUP")
+        store.receive({"MUG": 100, "CUP": 100})
+        yield store
+
+
+@pytest.fixture
+def run(store, distinv, tmp_path, monkeypatch):
+    """Return a function that imports a text. With `typed` lines, a person is at the terminal."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(import_run, "with_client", lambda options, work: work(store))
+    monkeypatch.setattr(confirming, "_wait_for_person", lambda: print("TIME LIMIT"))
+
+    def run(text, options, *typed):
+        monkeypatch.setattr(import_run, "_is_attended", lambda options: bool(typed))
+        monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
+        file = tmp_path / "file.csv"
+        file.write_text(text)
+        return distinv("import", str(file), "--cluster", "shop", "--kind", *options.split())
+
+    return run
+
+
+def mugs(store, location="main"):
+    return store.level("MUG", location=location).on_hand
+
+
+def save_as_release_0_4(folder, kind, columns):
+    (folder / "distinv/layouts").mkdir(parents=True)
+    layout = Layout(kind=kind, format="csv", separator=",", columns=columns)
+    layout.save(folder / f"distinv/layouts/acme.{kind}.toml")
+
+
+# --- the dialog ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("change", ["", "location=north"])
+@pytest.mark.parametrize(
+    "text", ["sku,quantity,Damaged\nMUG,50,2\nCUP,30,1\n", "sku,Qty,Menge\nMUG,50,2\nCUP,30,1\n"]
+)
+def test_yes_does_not_answer_a_question(run, store, text, change):
+    ran = run(text, "receive", change, "y", "y")
+    assert (ran.status, mugs(store), mugs(store, "north")) == (2, 100, 0)
+    assert "question:" in ran.out
+
+
+def test_title_of_a_delivery_is_asked_about_once(run, store):
+    text = "Delivery for north\nCode,Qty\nMUG,{}\n"
+    assert run(text.format(1), "receive", "y", "y").status == 2
+    assert run(text.format(1), "receive", "a1", "y").status == 0
+    assert (run(text.format(2), "receive").status, mugs(store, "north")) == (0, 3)
+
+
+@pytest.mark.parametrize("kind", ["set", "receive"])
+def test_typed_location_overrules_the_title(run, store, kind):
+    ran = run("Goods of north\nCode,Qty\nMUG,4\n", kind, "location=south", "y")
+    assert (ran.status, mugs(store, "south")) == (0, 4)
+
+
+def test_dialog_waits_once_before_the_table_and_prints_only_changes(run, store):
+    shown = run("Item code,Qty\nMUG,10\n", "adjust", "", "2=subtract", "y").out
+    assert shown.splitlines()[1] == "TIME LIMIT"
+    assert (shown.count("TIME LIMIT"), shown.count("sample values")) == (1, 1)
+    assert "'Qty', is now subtract (units to take away)" in shown
+    assert mugs(store) == 90
+
+
+def test_every_role_is_explained():
+    assert {role for kind in FILE_KINDS for role in kind.wanted.all} <= ROLE_MEANINGS.keys()
+
+
+@pytest.mark.parametrize("typed", [("a1", "y"), ("", "y", "y")])
+def test_dialog_skips_invalid_lines_only_in_this_file(run, store, typed):
+    assert run("Item code,Stock\nMUG,50\nCUP,many\n", "set", *typed).status == 1
+    assert (run("Item code,Stock\nMUG,7\nCUP,many\n", "set").status, mugs(store)) == (1, 50)
+
+
+def test_negative_stock_as_zero_is_saved_with_the_layout(run, store):
+    assert run("Item code,Stock\nMUG,50\nCUP,-1\n", "set", "a1", "y").status == 0
+    assert (run("Item code,Stock\nMUG,-3\n", "set").status, mugs(store)) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("text", "typed"),
+    [
+        ("MUG,2\n", ("a1", "y")),
+        ("2,MUG\n", ("2=sku", "1=quantity", "y")),
+        ("2,MUG\n", ("a1", "2=sku", "1=quantity", "y")),
+        ("Ding,Wer\nMUG,Ann\nMUG,Bob\n", ("1=sku", "scans=yes", "y")),
+        ('{"a": "MUG", "b": 2}', ("1=sku", "2=quantity", "y")),
+        ("sku,Qty,Menge\nMUG,50,2\n", ("3=quantity", "y")),
+    ],
+)
+def test_dialog_reads_unfamiliar_files(run, store, text, typed):
+    ran = run(text, "receive", *typed)
+    assert (ran.status, mugs(store)) == (0, 102), ran.out
+
+
+# --- confirmed layouts --------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "text", ["Item code,Description,Qty,Price\nMUG,Blue,20,4.50\n", "Item code,Qty\nMUG,20\n"]
+)
+def test_changed_headings_never_bring_back_a_corrected_guess(run, store, text):
+    run("Item code,Description,Qty\nMUG,Blue,10\n", "adjust", "3=subtract", "y")
+    assert (run(text, "adjust").status, mugs(store)) == (2, 90)
+    assert (run(text, "adjust", "y").status, mugs(store)) == (0, 70)
+    assert (run(text.replace("20", "5"), "adjust").status, mugs(store)) == (0, 65)
+
+
+def test_confirmed_role_of_an_unknown_heading_outlasts_a_new_column(run, store):
+    run("Code,Qty,Rikki\nMUG,10,1\n", "receive", "3=subtract", "y")
+    assert run("Code,Qty,Rikki,Price\nMUG,10,2,4.50\n", "receive").status == 0
+    assert (run("Code,Qty\nMUG,10\n", "receive").status, mugs(store)) == (2, 117)
+    assert (run("Code,Qty\nMUG,10\n", "receive --map Rikki=").status, mugs(store)) == (0, 127)
+
+
+def test_layout_without_corrections_does_not_stop_similar_files(run, store):
+    run("Code,Qty\nMUG,10\n", "receive", "y")
+    assert run("Code,Qty,Warehouse,Farbton\nMUG,3,north,blau\n", "receive").status == 0
+    assert mugs(store, "north") == 3
+
+
+# --- --remember ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_from_0_4", [False, True])
+def test_remembered_guesses_do_not_bind_later_files(run, store, tmp_path, is_from_0_4):
+    if is_from_0_4:
+        save_as_release_0_4(
+            tmp_path, "adjust", {"Teil": "sku", "Qty": "quantity", "Type": "ignore"}
+        )
+    else:
+        run("Teil,Qty,Type\nCUP,1,IN\n", "adjust --map Teil=sku --remember acme")
+    for text, kind in [
+        ("Teil,Qty\nMUG,20\n", "receive"),
+        ("Teil,Qty,Type\nMUG,5,OUT\nCUP,2,IN\n", "adjust"),
+        ("Teil,Menge,Warehouse\nMUG,3,north\n", "adjust"),
+    ]:
+        assert run(text, f"{kind} --remember acme").status == 0
+    assert (mugs(store), mugs(store, "north")) == (115, 3)
+
+
+@pytest.mark.parametrize("is_from_0_4", [False, True])
+def test_remembered_decisions_outlast_new_guesses(run, store, tmp_path, is_from_0_4):
+    if is_from_0_4:
+        save_as_release_0_4(tmp_path, "adjust", {"Code": "sku", "Qty": "subtract"})
+    else:
+        run("Code,Qty\nCUP,1\n", "adjust --map Qty=subtract --remember acme")
+    assert run("Code,Qty,Warehouse\nMUG,5,main\n", "adjust --remember acme").status == 0
+    assert (run("Code,Menge\nMUG,5\n", "adjust --remember acme").status, mugs(store)) == (2, 95)
+
+
+@pytest.mark.parametrize(("options", "typed"), [("--dry-run", ()), ("--map Code=sku", ("y",))])
+def test_remembered_layout_that_was_confirmed_misses_its_column(run, store, options, typed):
+    run("Code,Stock,Warehouse\nMUG,1,north\n", f"set --remember acme {options}", *typed)
+    assert (run("Code,Stock\nMUG,5\n", "set --remember acme").status, mugs(store)) == (2, 100)
+
+
+def test_remembered_job_stops_if_a_guessed_column_is_renamed(run, store):
+    run("Teil,Qty,Warehouse\nMUG,1,north\n", "receive --remember acme --map Teil=sku")
+    ran = run("Teil,Qty,Paikka\nMUG,5,N1\n", "receive --remember acme")
+    assert (ran.status, mugs(store)) == (2, 100)
