@@ -77,8 +77,7 @@ async def _book(
     booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
     with closing(booking):
         await booking.prepare()
-        if isinstance(booking, BatchImport):
-            await check_unused_times(backend, table, booking.pending_rows)
+        await check_unused_times(backend, table, booking.pending_rows)
         changes = await job.preview.largest_changes(backend)
         if not run.dry_run and not job.is_stopped:
             await booking.send(run.progress or _no_progress, skip=run.on_error == "skip")

@@ -11,8 +11,10 @@ from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import groupby, product
+from itertools import chain, groupby, product
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.api import query_builders
@@ -258,6 +260,21 @@ class OrderBooking:
                 yield order, plan
         for order in self._plain_sales():
             yield order, Plan(order.rows["sold"])
+
+    def pending_rows(self) -> Iterator[ImportRow]:
+        """Yield the new sales and returns that a date would apply to, as changes of the stock.
+
+        A sale's rows get the number of its first line, because often only that line has a date.
+        """
+        for order in self._others:
+            # A return that is only a column of its order's line has no date of its own.
+            yield from [row for row in order.of("return") if not row.column]
+        new = (order for order in self._others if not self._ledger.has(order.reference))
+        plain = (order for order in self._spooled() if order.reference not in self._early)
+        for order in chain(new, plain):
+            sold = order.of("sold")
+            for row in sold:
+                yield replace(row, line=sold[0].line, quantity=-row.quantity)
 
     # --- sending --------------------------------------------------------------------------------
 
