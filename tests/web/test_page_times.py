@@ -108,6 +108,15 @@ async def test_queued_scan_does_not_spoil_a_newer_line(shop, older_total, newer_
     assert (await shop.client.get_count(1)).lines[0].counted == counted
 
 
+@pytest.mark.parametrize(("later_code", "status"), [("MUG", 400), ("FLOUR", 303)])
+async def test_queued_total_does_not_erase_later_scans_of_an_older_line(shop, later_code, status):
+    await shop.client.open_count()
+    await shop.post(COUNT, code="MUG")
+    made_at = await stamp(shop)
+    await shop.client.record_count(1, {later_code: 1}, add=True)
+    assert (await shop.post(COUNT, code="MUG", total=3, made_at=made_at)).status == status
+
+
 async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):
     monkeypatch.setattr(Visit, "has_server_before", lambda *_: True)
     await shop.client.open_count()

@@ -9,11 +9,13 @@ from zlib import crc32
 
 from distinv._util.times import parse_time
 from distinv.api.backend import backend_of
-from distinv.api.query_builders import command_at
+from distinv.api.query_builders import command_at, history
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
+from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.history import Effect
+from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.model import Count, CountLine, Item, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page import queued
@@ -25,6 +27,7 @@ _TOTAL = "total"
 """The reason of a typed total. The history does not otherwise tell replacing from adding."""
 _CLOCK_AHEAD = timedelta(minutes=5)
 """A typed time may lie this far in the future, because the visitor's clock may be ahead."""
+_HISTORY_ROWS = 1_000
 _FIELD_CHARS = len("2026-12-31T23:59")
 
 
@@ -154,19 +157,51 @@ async def _check_unmoved(
 async def _check_not_recounted(
     visit: Visit, number: int, sku: str, scanned: datetime, *, is_total: bool
 ) -> None:
-    """Raise FormError if a scan that has waited would spoil a line that was begun after it.
+    """Raise FormError if a scan that has waited would spoil what was counted after it.
 
     Scans add up in any order. A total, however, must not replace newer scans, and already includes
     the units of older ones.
     """
     _ = visit.language
     line = await _dated_line(visit, number, sku)
-    if line is None or datetime_of(line.time_us) <= scanned + queued.SAME_MOMENT:
+    if line is None:
         return
-    history = await backend_of(visit.client).query(command_at(line.seq))
-    reasons = [effect.about.reason for row in history.rows for effect in effects_of(row)]
-    if is_total or _TOTAL in reasons:
+    after = scanned + queued.SAME_MOMENT
+    if datetime_of(line.time_us) > after:
+        is_overtaken = is_total or await _began_with_total(visit, line)
+    else:
+        is_overtaken = is_total and await _has_scans_after(visit, number, line, after)
+    if is_overtaken:
         raise FormError(_("Not counted: {sku} was counted again while this scan waited.", sku=sku))
+
+
+async def _began_with_total(visit: Visit, line: CountLineRow) -> bool:
+    page = await backend_of(visit.client).query(command_at(line.seq))
+    return any(effect.about.reason == _TOTAL for row in page.rows for effect in effects_of(row))
+
+
+async def _has_scans_after(visit: Visit, number: int, line: CountLineRow, time: datetime) -> bool:
+    """Search the history for later additions to a line, which has only its first scan's time."""
+    earlier = await visit.client.ledger(until=time, newest_first=True, limit=1)
+    position = (earlier.items[0].seq if earlier.items else line.seq, 0)
+    while True:
+        page = await backend_of(visit.client).query(history(position, _HISTORY_ROWS))
+        for row in page.rows:
+            for effect in effects_of(row):
+                happened = datetime_of(effect.about.occurred_at_us or row.time_us)
+                if happened > time and _records(effect, number, line.sku):
+                    return True
+        if not page.rows or page.rows[-1].seq >= page.seq:
+            return False
+        position = page.end
+
+
+def _records(effect: Effect, number: int, sku: str) -> bool:
+    """Return whether an effect records a quantity of an item in the stocktake `number`."""
+    count = effect.subject
+    if effect.kind != Kind.RECORD_COUNT or not isinstance(count, CountRow):
+        return False
+    return count.id == number and any(line.sku == sku for line in count.lines)
 
 
 async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) -> int:
