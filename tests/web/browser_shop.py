@@ -1,0 +1,267 @@
+"""A shop for browser tests, in which outages and the passing of time cost almost nothing.
+
+The cluster and the page run in this process. To skip time, they are told that their machine was
+suspended, and the clocks of each phone are moved by the same amount.
+"""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
+from urllib.parse import urlsplit
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from playwright.sync_api import sync_playwright
+from served import served
+from starlette.responses import Response
+
+from distinv import LiveStock, new_key
+from distinv._util import clock
+from distinv.config import SECOND
+from distinv.credentials import make_claims, write_credential
+from distinv.runtime import driver
+from distinv.sync.client import borrow
+from distinv.testing import MemoryCluster
+from distinv.web import make_app
+from distinv.wire.keyring import make_credential
+
+# The headless shell has no window to draw, which makes it much faster.
+CHROMIUM = (
+    shutil.which("chromium-headless-shell")
+    or shutil.which("chromium")
+    or shutil.which("google-chrome")
+)
+IN_BROWSER = [
+    pytest.mark.slow,
+    pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
+]
+KEY = new_key()
+_CHEAP_RENDERING = ["--disable-gpu", "--disable-software-rasterizer"]
+
+_PHONE_SCRIPT = """
+    const calendar = Date.now;
+    const stopwatch = performance.now.bind(performance);
+    let stopwatchShift = 0;
+    Date.now = () => calendar() + Number(localStorage.calendarShift || 0);
+    performance.now = () => stopwatch() + stopwatchShift;
+    window.moveClocks = ([calendarMs, stopwatchMs]) => {
+      localStorage.calendarShift = Number(localStorage.calendarShift || 0) + calendarMs;
+      stopwatchShift += stopwatchMs;
+    };
+    window.forgetShop = () => {
+      window.fetch = () => new Promise(() => {});
+      Storage.prototype.setItem = () => {};
+      sessionStorage.clear();
+      localStorage.clear();
+    };
+    // Pauses end early while the test waits, and so cause no needless retries during an outage.
+    const pauses = new Set();
+    const startTimer = setTimeout;
+    window.setTimeout = (call, ms) => {
+      if (ms === 1000) pauses.add(call);
+      return startTimer(call, ms === 400 ? 2000 : ms);  // Live updates are rarer, to save time.
+    };
+    window.retryNow = () => {
+      for (const call of pauses) call();
+      pauses.clear();
+      dispatchEvent(new Event("online"));
+    };
+"""
+_SETTLE = """async () => {
+    for (let attempt = 0; attempt < 1500; attempt++) {
+      const reasons = [...document.querySelectorAll("#bookings .warn p")];
+      const isBusy = document.querySelector("[aria-busy=true], #waiting:not([hidden])");
+      if (!isBusy && reasons.every((reason) => reason.textContent)) return;
+      retryNow();
+      await new Promise((resolve) => setTimeout(resolve, 20));
+    }
+    throw new Error(`the queue is stuck: ${document.body.innerText}`);
+}"""
+# Playwright's locators compile a large script for each document, so the common actions avoid them.
+_PRESS = """name => {
+    const buttons = [...document.querySelectorAll("button")];
+    buttons.find((button) => (button.ariaLabel || button.textContent) === name).click();
+}"""
+_ENTER = """([name, value]) => {
+    const field = document.querySelector(`[name=${name}]`);
+    field.value = value;
+    for (const type of ["input", "change"]) field.dispatchEvent(new Event(type, { bubbles: true }));
+}"""
+_READ = """selector => [...document.querySelectorAll(selector)].map((found) => found.innerText)"""
+
+
+class Phone:
+    """A browser with its own storage, clocks and connection."""
+
+    def __init__(self, page, url):
+        self.page = page
+        self._url = url
+        self.is_connected = True
+        """If false, the script's requests fail. Views still load, as on a weak connection."""
+        self.responses_to_lose = 0
+        """Number of accepted commands whose responses will not arrive."""
+
+    def open(self, path):
+        self.page.goto(self._url + path)
+
+    def press(self, name):
+        self.page.evaluate(_PRESS, name)
+
+    def enter(self, name, value):
+        self.page.evaluate(_ENTER, [name, value])
+
+    def read(self, selector):
+        return self.page.evaluate(_READ, selector)
+
+    def scan(self, *codes):
+        self.enter("code", "".join(f"{code}\t" for code in codes))
+
+    def count_total(self, sku, total):
+        self.enter("total", total)
+        self.scan(sku)
+
+    def move_clocks(self, *, calendar_s, stopwatch_s=0):
+        self.page.evaluate("shifts => moveClocks(shifts)", [calendar_s * 1000, stopwatch_s * 1000])
+
+    def settle(self):
+        """Wait until every entry is booked, refused, or postponed with a reason."""
+        self.page.evaluate(_SETTLE)
+
+    def reconnect(self):
+        self.is_connected = True
+        self.settle()
+
+    def refusals(self):
+        return self.read("#problem, #bookings .bad, #refused .bad")
+
+    def sign_in(self, name):
+        """Change the browser's credential, as signing in from another tab does."""
+        credential = make_credential(KEY, make_claims(name, ["read", "sell", "receive", "count"]))
+        self.page.request.post(
+            f"{self._url}/ui/sign-in", form={"credential": write_credential(credential)}
+        )
+
+    def is_at(self, path):
+        return urlsplit(self.page.url).path == path
+
+
+class Shop:
+    def __init__(self, browser, portal):
+        self.phones = {}
+        self.skipped_us = 0
+        self._browser = browser
+        self._portal = portal
+        self._is_skipping = False
+
+    @asynccontextmanager
+    async def running(self):
+        async with AsyncExitStack() as stack:
+            enter = stack.enter_async_context
+            self.cluster = await enter(MemoryCluster(1, key=KEY))
+            self.client = borrow(await enter(self.cluster.client(timeout=60)), self._portal)
+            web_client = await enter(self.cluster.client("web", timeout=0.5))
+            stock = await enter(LiveStock(web_client))
+            self._stock = stock
+            self._app = make_app(
+                web_client, open_client=lambda key: self.cluster.client(None, key=key), stock=stock
+            )
+            self.url = f"http://127.0.0.1:{await enter(served(self))}"
+            yield
+
+    async def __call__(self, scope, receive, send):
+        """Serve the page behind a proxy that fails as each phone's connection demands."""
+        headers = dict(scope.get("headers", ()))
+        phone = self.phones.get(headers.get(b"user-agent", b"").decode())
+        if phone is None or headers.get(b"sec-fetch-dest") != b"empty":
+            return await self._app(scope, receive, send)
+        bad_gateway = Response(status_code=502)
+        if self._is_skipping or not phone.is_connected:
+            return await bad_gateway(scope, receive, send)
+        messages = []
+
+        async def collect(message):
+            messages.append(message)
+
+        await self._app(scope, receive, collect)
+        if messages[0]["status"] == 303 and phone.responses_to_lose:
+            phone.responses_to_lose -= 1
+            return await bad_gateway(scope, receive, send)
+        if self._is_skipping:
+            return await bad_gateway(scope, receive, send)
+        for message in messages:
+            await send(message)
+        return None
+
+    def stock_up(self, quantities, **options):
+        """Create items with stock, and wait until the page knows them."""
+        for sku in quantities:
+            self.client.put_item(sku)
+        self._portal.call(self._stock.wait, self.client.receive(quantities, **options).seq)
+
+    def phone(self, path):
+        name = f"phone {len(self.phones)}"
+        phone = Phone(self._browser.tab(name), self.url)
+        self.phones[name] = phone
+        phone.open(path)
+        return phone
+
+    def skip(self, seconds, *, asleep=()):
+        """Let time pass everywhere. The stopwatch of a phone that is `asleep` stands still."""
+        self._is_skipping = True  # No response may arrive while only some clocks have moved.
+        for phone in self.phones.values():
+            phone.move_clocks(calendar_s=seconds, stopwatch_s=0 if phone in asleep else seconds)
+        self._portal.call(setattr, self, "skipped_us", self.skipped_us + seconds * SECOND)
+        self._is_skipping = False
+
+
+class Browser:
+    """Keeps each phone's tab for the next test, because opening one costs more than a test."""
+
+    def __init__(self, launched):
+        self._launched = launched
+        self._tabs = {}
+        self.errors = []
+
+    def tab(self, name):
+        if name not in self._tabs:
+            context = self._launched.new_context(
+                user_agent=name, timezone_id="UTC", viewport={"width": 360, "height": 740}
+            )
+            context.add_init_script(_PHONE_SCRIPT)
+            page = context.new_page()
+            page.on("pageerror", lambda error: self.errors.append(error))
+            page.on("dialog", lambda dialog: dialog.accept())
+            self._tabs[name] = page
+        return self._tabs[name]
+
+    def reset(self):
+        """Make each tab forget its shop, in case a later shop gets the same port."""
+        for page in self._tabs.values():
+            page.evaluate("forgetShop()")
+            page.context.clear_cookies()
+
+
+@contextmanager
+def chromium():
+    with sync_playwright() as playwright:
+        yield Browser(playwright.chromium.launch(executable_path=CHROMIUM, args=_CHEAP_RENDERING))
+
+
+@contextmanager
+def open_shop(browser):
+    with ExitStack() as stack:
+        portal = stack.enter_context(start_blocking_portal())
+        shop = Shop(browser, portal)
+        stack.enter_context(portal.wrap_async_context_manager(shop.running()))
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        calendar_us = driver.calendar_us
+        slept_us = clock.slept_us
+        patch.setattr(driver, "calendar_us", lambda: calendar_us() + shop.skipped_us)
+        patch.setattr(driver, "_CLOCK_US", 0)  # The server notices a skip at once.
+        for module in driver, clock:
+            patch.setattr(module, "slept_us", lambda: slept_us() + shop.skipped_us)
+        stack.callback(browser.reset)
+        browser.errors.clear()
+        yield shop
+        assert browser.errors == []

@@ -1,0 +1,174 @@
+"""The browser's queue and the time field, one situation at a time."""
+
+from __future__ import annotations
+
+import json
+import os
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from browser_shop import IN_BROWSER, chromium, open_shop
+from playwright.sync_api import expect
+
+pytestmark = IN_BROWSER
+expect.set_options(timeout=30_000)
+
+COUNT = "/ui/stocktake?id=1"
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as launched:
+        yield launched
+
+
+@pytest.fixture
+def shop(browser):
+    with open_shop(browser) as opened:
+        opened.client.put_location("back")
+        opened.client.open_count()
+        yesterday = datetime.now(UTC) - timedelta(days=1)
+        opened.stock_up({"MUG": 10, "CUP": 10, "JUG": 10}, occurred_at=yesterday)
+        yield opened
+
+
+def lines(shop):
+    return {line.sku: (line.counted, line.expected) for line in shop.client.get_count(1).lines}
+
+
+def test_kind_location_and_lines_change_on_the_screen_during_an_outage(shop):
+    phone = shop.phone("/ui/scan?kind=sale")
+    phone.scan("CUP", "MUG")
+    phone.settle()
+    phone.is_connected = False
+    phone.press("Remove CUP")
+    expect(phone.page.locator("#draft-lines li")).to_have_count(1)
+    phone.press("Delivery")
+    phone.page.locator("[name=location]").select_option("back")
+    phone.page.reload()
+    phone.scan("MUG")
+    phone.press("Book the delivery")
+    phone.press("Move")
+    phone.scan("MUG")
+    phone.press("Book the move")
+    expect(phone.page.locator("#bookings")).to_contain_text("Move · back → main · 1 × MUG")
+    phone.reconnect()
+    assert [(entry.sku, entry.delta) for entry in shop.client.ledger(location="back")] == [
+        ("MUG", 2),
+        ("MUG", -1),
+    ]
+
+
+def test_scans_keep_their_time_through_sleep_or_a_set_clock_but_not_both(shop):
+    phone = shop.phone(COUNT)
+    for sku, has_slept, set_by_s in ("MUG", True, 0), ("CUP", False, 3600), ("JUG", True, 3600):
+        phone.is_connected = False
+        shop.skip(10)
+        shop.client.purchase({sku: 1})
+        shop.skip(60, asleep=[phone] if has_slept else [])
+        phone.move_clocks(calendar_s=set_by_s)
+        phone.scan(sku, sku)
+        shop.skip(10)
+        shop.client.purchase({sku: 1})
+        phone.page.reload()
+        phone.responses_to_lose = 1
+        phone.reconnect()
+    assert lines(shop) == {"MUG": (2, 9), "CUP": (2, 9)}
+    phone.page.reload()
+    expect(phone.page.locator("#refused p")).to_contain_text(["clock was changed"] * 2)
+
+
+def test_queue_waits_for_its_author(shop):
+    phone = shop.phone("/")
+    phone.sign_in("ann")
+    phone.open(COUNT)
+    phone.is_connected = False
+    phone.scan("MUG")
+    phone.sign_in("bob")
+    phone.is_connected = True
+    expect(phone.page.locator("#foreign")).to_contain_text("signs in again: 1")
+    assert lines(shop) == {}
+    phone.sign_in("ann")
+    expect(phone.page.locator("#last b")).to_have_text("1")
+
+
+def test_duplicated_tab_counts_once_and_cannot_apply_before_its_scans(shop):
+    phone = shop.phone(COUNT)
+    phone.is_connected = False
+    phone.scan("MUG", "MUG")
+    with phone.page.expect_popup() as opened:
+        phone.page.evaluate("void open(location.href + '&show=review')")
+    apply = opened.value.get_by_role("button", name="Book the differences")
+    expect(apply).to_be_disabled()
+    phone.reconnect()
+    expect(apply).to_be_enabled()
+    opened.value.close()
+    assert lines(shop) == {"MUG": (2, 10)}
+
+
+def test_refused_sale_keeps_its_time_when_it_is_edited(shop):
+    phone = shop.phone("/ui/scan?kind=sale")
+    phone.is_connected = False
+    phone.scan("MUG", "TYPO")
+    phone.press("Book the sale")
+    shop.skip(60, asleep=[phone])
+    shop.client.set_on_hand("MUG", 9, reason="count", force=True)
+    phone.reconnect()
+    phone.press("Edit the lines")
+    phone.settle()
+    phone.press("Remove TYPO")
+    phone.press("Book the sale")
+    expect(phone.page.locator("#bookings")).to_contain_text("Counted since")
+    shop.skip(300)
+    expect(phone.page.locator("#booked")).to_contain_text("Sold")
+    assert shop.client.available("MUG") == 9
+
+
+def test_bookings_that_release_0_4_stored_are_sent(shop):
+    phone = shop.phone("/")
+    fields = "kind=delivery&location=main"
+    steps = [{"do": "kind sale"}, {"code": "MUG"}, {"do": "book", "key": "old"}]
+    booking = {"fields": fields, "steps": steps, "status": "waiting"}
+    stored = json.dumps({"fields": fields, "steps": [], "bookings": [booking]})
+    phone.page.evaluate("text => sessionStorage.setItem('draft /ui/scan ', text)", stored)
+    phone.open("/ui/scan")
+    phone.settle()
+    assert shop.client.resolve("old").levels[0].on_hand == 9
+
+
+def test_typed_time_is_used_without_its_button(shop):
+    shop.client.purchase({"MUG": 1, "CUP": 2, "JUG": 3})
+    phone = shop.phone(COUNT)
+    phone.page.get_by_text("Time of the count").click()
+    field = phone.page.get_by_label("Counted at")
+    field.press("1")
+    phone.scan("MUG")
+    expect(phone.page.locator("#refused")).to_contain_text("incomplete")
+    field.fill(f"{datetime.now(UTC) - timedelta(hours=2):%Y-%m-%dT%H:%M}")
+    phone.scan("MUG")
+    phone.page.reload()
+    phone.page.get_by_role("link", name="Not counted yet").click()
+    phone.page.wait_for_url("**show=uncounted*")
+    phone.page.get_by_role("button", name="None found: CUP").press("Enter")
+    phone.page.get_by_text("Time of the count:").click()
+    field.fill("")
+    phone.count_total("JUG", 7)
+    phone.settle()
+    assert lines(shop) == {"MUG": (1, 10), "CUP": (0, 10), "JUG": (7, 7)}
+
+
+def test_time_field_is_not_cut_off_at_360_pixels(shop):
+    phone = shop.phone("/")
+    missing_width = """field => {
+        field.closest("details")?.setAttribute("open", "");
+        const width = field.offsetWidth;
+        field.style.width = "max-content";
+        const needed = field.offsetWidth;
+        field.style.width = "";
+        return needed - width;
+    }"""
+    for language in "en", "de":
+        phone.open(f"{COUNT}&at=2020-12-28T22:58&lang={language}")
+        assert phone.page.locator("[type=datetime-local]").evaluate(missing_width) <= 0
+        if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+            phone.page.screenshot(path=f"{folder}/count-time-{language}.png")
