@@ -73,6 +73,10 @@ class Backend(ABC):
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
 
+    def cluster_of(self, sku: str) -> Backend:
+        """Return the backend whose history has this SKU's commands: its partition, or this one."""
+        return self
+
     async def query_fully(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and its continuations, and return the final result."""
         while isinstance(found := await self.query(prepared), PreparedQuery):

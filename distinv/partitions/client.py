@@ -427,6 +427,9 @@ class PartitionedBackend(Backend):
             raise
         await self.layout.check(requests, numbers)
 
+    def cluster_of(self, sku: str) -> Backend:
+        return self._clients[routing.partition_number(sku, len(self._clients)) - 1]
+
     async def next_history(self, watch: Watch) -> History:
         return await self.query(watch.query())  # This always raises InvalidRequest.
 

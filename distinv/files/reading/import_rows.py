@@ -64,6 +64,8 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """For an order, the quantity's column if that is not `quantity`."""
     sale: str = ""
     """For a return, the reference of its sale if the file states it."""
+    day: str = ""
+    """For an order, the day by which it differs from others with its number; see `day_of`."""
 
     @property
     def size_bytes(self) -> int:
@@ -71,7 +73,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
         if self.item is not None:
             return len(_encode(self.item))
         about = self.about
-        size = len(about.reason) + len(about.reference) + len(about.note)
+        size = len(about.reason) + len(about.reference) + len(about.note) + len(self.day)
         return 20 + 2 * (len(self.sku) + len(self.location) + size)
 
 
