@@ -41,6 +41,7 @@ from distinv.files.booking.importing import (
     ShowProgress,
     in_parts,
 )
+from distinv.files.checking.names import lacking_right
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance
 from distinv.files.orders.importing import OrderImport
@@ -136,7 +137,7 @@ class OrderBooking:
         if claims is None or claims.may("count"):  # The entries are adjustments.
             self._job.first_pass.notes[RECORDS_CANCELLATIONS] = None
         else:
-            self._warn_unrecorded(claims.lacks("count"))
+            self._warn_unrecorded(lacking_right(claims, "count"))
             self._cancelled = []
 
     def _warn_unrecorded(self, cause: str) -> None:

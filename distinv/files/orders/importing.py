@@ -24,7 +24,7 @@ from distinv.errors import (
     TooManyLines,
 )
 from distinv.files.booking.importing import Import
-from distinv.files.checking.names import Problem
+from distinv.files.checking.names import Problem, lacking_right
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.orders.commands import OrderCommands
 from distinv.files.orders.first_pass import OrderPass
@@ -302,7 +302,7 @@ class OrderImport(Import):
         for back in plan.back:
             if back.seq is None and back.row:
                 self.tally.reject(
-                    back.row.line, PermissionDenied.code, self._claims.lacks("receive")
+                    back.row.line, PermissionDenied.code, lacking_right(self._claims, "receive")
                 )
 
     def _reject_unsellable(self, plan: Plan) -> None:

@@ -105,7 +105,7 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
     columns = _columns_of(layout, wanted)
     if columns.by_location and wanted.amount in columns.cells:
         raise InvalidRequest(
-            Message("a layout cannot have both {role} and {role}@…", role=wanted.amount)
+            Message("a layout cannot have both {role} and {role}@…", role=term(wanted.amount))
         )
     outer_roles = {IGNORE, *INHERITED} if layout.format == "json" else set()
     if columns.mapped <= outer_roles:

@@ -10,9 +10,8 @@ from importlib.resources import files
 
 from attrs import frozen
 
-from distinv._util import messages
+from distinv._util.messages import translate
 from distinv.model import Item
-from distinv.web.page.phrases import translate
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
 """Matches a quantity entered in a form. Only seven integer digits are allowed, so that a scanned
@@ -39,8 +38,6 @@ class Language:
     thousands: str
     texts: Mapping[str, str]
     """Translations, keyed by the English text."""
-    phrases: Mapping[str, str]
-    """Translations of the importer's texts, with `{}` for their variable parts."""
     templates: Mapping[str, str]
     """Translations of the templates of the importer's messages."""
 
@@ -49,7 +46,7 @@ class Language:
 
     def message(self, text: str) -> str:
         """Translate a text of the importer, and start it with a capital letter."""
-        text = translate(messages.translate(text, self.templates), self.phrases)
+        text = translate(text, self.templates)
         return text[:1].upper() + text[1:]
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
@@ -99,15 +96,14 @@ def _catalogs(folder: str) -> dict[str, str]:
     """Merge the catalogs in a folder."""
     merged: dict[str, str] = {}
     for path in sorted((files(__package__) / folder).iterdir(), key=str):
-        merged.update(tomllib.loads(path.read_text("utf-8")))
+        if path.name.endswith(".toml"):
+            merged.update(tomllib.loads(path.read_text("utf-8")))
     return merged
 
 
 LANGUAGES = {
-    "en": Language("en", ".", ",", {}, {}, {}),
-    "de": Language(
-        "de", ",", ".", _catalog("de"), _catalog("de_importer"), _catalogs("de_importer")
-    ),
+    "en": Language("en", ".", ",", {}, {}),
+    "de": Language("de", ",", ".", _catalog("de"), _catalogs("de_importer")),
 }
 
 

@@ -19,6 +19,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from distinv import errors
+from distinv._util.messages import text_of, translate
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
@@ -392,6 +393,9 @@ class Visit:
                 return _("This stocktake is closed.")
             case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
                 return _("Not booked: the stock cannot be computed from the history. Count again.")
+        translated = translate(text_of(error), _.templates)
+        if translated != str(error):
+            return translated
         return detail_of(error)
 
     def _describe(self, shortage: Shortage) -> str:
