@@ -33,7 +33,7 @@ from distinv.files.timing.sheets import SheetCheck
 from distinv.layout import IGNORE
 from distinv.model import Question, datetime_of
 
-LOGGER = logging.getLogger("distinv.files.times")
+LOGGER = logging.getLogger("distinv.files.timing")
 
 _UNTIMED_ROLES = (IGNORE, "date", "occurred_at")
 """A `date` only tells receipts apart, and a `set` row drops its `occurred_at` unless it counts."""
