@@ -67,3 +67,12 @@ async def test_reinstated_order_is_sold_again_once(tmp_path: Path) -> None:
             path = export(tmp_path / "a.csv", status)
             report = await shop.import_file(path, kind="orders", changed_orders=choice)
             assert (report.refused, await stock(shop)) == (asked, levels)
+
+
+@pytest.mark.slow
+async def test_note_of_an_adjustment_does_not_cancel_an_order(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        for change in (1, -1):
+            await shop.adjust({B: change}, reference="1", note="order cancelled; import shop")
+        report = await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
+        assert (report.errors, await stock(shop)) == ((), SOLD)

@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any
 
 from attrs import evolve, frozen
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.api import calls, query_builders
@@ -45,7 +46,7 @@ from distinv.files.booking.importing import (
     ShowProgress,
     in_parts,
 )
-from distinv.files.booking.marks import note_of_import
+from distinv.files.booking.marks import note_of_import, note_of_unkeyed_row
 from distinv.files.booking.reimport import without_booked
 from distinv.files.booking.tally import WITH_A_TOTAL
 from distinv.files.checking.names import Problem
@@ -240,13 +241,16 @@ class BatchImport(Import):
 
     def _ops(self, batch: Batch) -> list[Op]:
         """Return the operations of a batch, each with the rows to blame if it is rejected."""
-        ops = self.kind.ops(batch.rows, Metadata(note=note_of_import(self.import_id)))
+        rows = batch.rows
+        if not self._run.has_keys:
+            rows = [_with_harmless_note(row) for row in rows]
+        ops = self.kind.ops(rows, Metadata(note=note_of_import(self.import_id)))
         if self.kind.name != "items":
             return ops
         with_details: list[Op] = []
-        for item, rows in ops:
+        for item, item_rows in ops:
             for operation in self.details.complete(item):  # Adds barcodes and reorder points.
-                with_details.append((operation, rows))
+                with_details.append((operation, item_rows))
         return with_details
 
     def _command(self, batch: Batch, no_op: Operation | None = None) -> Call[Accepted]:
@@ -512,3 +516,10 @@ def _affected_levels(effects: Iterable[Effect]) -> set[Key]:
             stocktake = effect.subject
             levels.update((line.sku, stocktake.location) for line in stocktake.lines)
     return levels
+
+
+def _with_harmless_note(row: ImportRow) -> ImportRow:
+    """Keep a row's note from assigning its batch, which has no key, to another import."""
+    if not row.about.note:
+        return row
+    return replace(row, about=replace(row.about, note=note_of_unkeyed_row(row.about.note)))

@@ -116,13 +116,32 @@ class ImportHistory:
         command = PastCommand.of(row)
         self._time_us = row.time_us
         batch = command.batch()
+        if batch and batch.import_id == self.import_id and self._only_quotes_id(row, command):
+            batch = None
         if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
-            self._read_batch(row, batch, command.effects)
+            self._read_batch(row, batch, command)
         else:
             self._read_other(row.seq, batch, command)
         # This comes last, because the steps above compare with the catalog before the command.
         for effect in command.effects:
             self._update_catalog(effect)
+
+    def _only_quotes_id(self, row: HistoryRow, command: PastCommand) -> bool:
+        """Return whether a command without a key has the import's note, but is not its batch.
+
+        Only a `set` import sends batches without keys. It runs once, in one client, and names each
+        level once. A batch may arrive twice, though, if it was retried after an outage.
+        """
+        run = self.run
+        if command.key or not run.batches:
+            return False
+        if run.has_keys or row.actor != run.actor:
+            return True
+        levels = {(line.sku, line.location) for effect in command.effects for line in effect.lines}
+        repeats_level = any(level in run.resets for level in levels)
+        return repeats_level and not any(
+            levels == batch.moved.keys() for batch in run.movements.values()
+        )
 
     def _read_other(self, seq: int, batch: BatchId | None, command: PastCommand) -> None:
         """Record how a command from outside the import changes what remains to be undone."""
@@ -155,7 +174,7 @@ class ImportHistory:
         if sku in self.run.units and self.run.units[sku] != self.unit_of(sku):
             self.run.other_units.add(sku)
 
-    def _read_batch(self, row: HistoryRow, batch: BatchId, effects: Sequence[Effect]) -> None:
+    def _read_batch(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> None:
         """Add one of the import's own commands to its run."""
         if self._begins_another_run(row, batch):
             self.run = Run()
@@ -163,10 +182,14 @@ class ImportHistory:
         run = self.run
         run.batches.add(batch.number)
         run.time_us = row.time_us
+        run.actor = row.actor
         # Other programs use keys such as `order:1234` too, but an import counts from the start.
         if batch.is_marked or self._after or batch.number in ("0", "1"):
             run.is_certain = True
-        for effect in effects:
+        # An import without keys uses one only for a batch in which no note names the import.
+        if command.key and batch.is_marked:
+            run.has_keys = True
+        for effect in command.effects:
             subject = effect.subject
             if isinstance(subject, Reversed | PartlyReversed) and subject.seq in run.movements:
                 # The import has returned a part of its own sale, so less remains to be undone.

@@ -101,6 +101,10 @@ class Run:
         """The numbers of the batches that have been found."""
         self.time_us = 0
         """Time of the last batch."""
+        self.actor = ""
+        """Name of the client that sent the last batch."""
+        self.has_keys = False
+        """Whether the import is known to give each of its commands a key."""
         self.is_certain = False
         """Whether this is an import, and not just commands with similar keys."""
         self.stocktake: int | None = None

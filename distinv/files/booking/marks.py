@@ -1,25 +1,51 @@
-"""Write and read the marks by which the importer recognizes its own commands in the history."""
+"""Write and read the marks by which the importer recognizes its own commands in the history.
+
+A command has no field for an import's facts, so they share the note with the user's text:
+
+    gift wrap (dated 1.3.2026; paid); import 5d41402abc4b2a76
+    order changed; import 5d41402abc4b2a76
+
+No other module reads a note, and two rules keep the user's text from counting as a fact:
+
+1. The idempotency key says who sent a command. The note and the reference of a command that the
+   importer did not send mean nothing. Only a `set` import without an id has no keys.
+2. Each fact has a fixed place in the note. A text that would be read as a fact is put in quotes.
+
+The format must not change. Ledgers of earlier releases have it, and a rerun is replayed only if it
+sends the same bytes.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
 from hashlib import sha256
+from sys import intern
 from typing import NamedTuple
 
-from distinv.inventory.protocol.commands import OPERATION_SINCE
+from attrs import frozen
+
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import Effect, KeyUse, Kind
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS
 
+_SHARE_KEY = "distinv:share:"
+"""Start of the key that replaces a command's own in all but the last of its partitions."""
 ORDER_KEY = "import-order/"
 """Start of the key of each command of an `orders` import. Only the note names the import."""
 _UNDO_KEY = "undo-import/"
 _UNDO_REFERENCE = "undo import "
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
 _UNKEYED_NOTE = re.compile(r"import (?P<import_id>[0-9a-f]{16})")
-_ORDER_NOTE = re.compile(r"(?:.*; )?import (?P<import_id>.{1,128})", re.DOTALL)
+_NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
+_DAY = re.compile(r"(?:^| )\(dated (?P<day>[^()]+)\)\Z")
+_AMENDED = "order changed"
+_CANCELLED = "order cancelled"
+_SEPARATOR = "; import "
+_ESCAPED_SEPARATOR = ";\\ import "
+"""Stands for `_SEPARATOR` within an id, which is the user's text too."""
 _OPERATIONS = frozenset(operation.kind for operation in OPERATION_SINCE)
 _IMPORTED = frozenset(
     [
@@ -45,16 +71,77 @@ def undone_key(import_id: str) -> str:
     return _UNDO_KEY + sha256(import_id.encode()).hexdigest()[:32]
 
 
-def note_of_import(import_id: str, note: str = "") -> str:
-    """Return a note that names an import, after the note that the row has."""
-    mark = f"import {import_id}"
-    return f"{note[: LIMITS.note_chars - len(mark) - 2]}; {mark}" if note else mark
+def note_of_import(import_id: str) -> str:
+    """Return the note of a numbered batch's operations, unless their rows have their own."""
+    return f"import {import_id}"
 
 
-def import_in_note(note: str) -> str:
-    """Return the id of the import that a note names, or ""."""
-    found = _ORDER_NOTE.fullmatch(note)
-    return found["import_id"] if found else ""
+def note_of_unkeyed_row(text: str) -> str:
+    """Return a row's note for a batch without a key, quoted if it would name another import."""
+    return f'"{text}"' if _UNKEYED_NOTE.fullmatch(text) else text
+
+
+def looks_marked(note: str) -> bool:
+    """Return whether a note has the form of a mark. Only its `Sender` can confirm that."""
+    return _NOTE.fullmatch(note) is not None
+
+
+@frozen
+class ImportMark:
+    """The facts that an import records about one of its operations."""
+
+    import_id: str
+    day: str = ""
+    """The day of the order according to the file."""
+    is_amendment: bool = False
+    """Whether the operation changes the lines of an order that was already booked."""
+    is_cancellation: bool = False
+    """Whether the operation only records that an unsold order was cancelled."""
+
+    def note(self, text: str = "") -> str:
+        """Return the note for an operation of an order, with as much of the row's text as fits."""
+        named = note_of_import(self.import_id.replace(_SEPARATOR, _ESCAPED_SEPARATOR))
+        dated = f" (dated {self.day})" if self.day else ""
+        if self.is_amendment:
+            text = _AMENDED
+        elif self.is_cancellation:
+            text = _CANCELLED
+        elif text:
+            text = _kept_apart(text, room=LIMITS.note_chars - len(f"{dated}; {named}"))
+        if dated:
+            text = (text + dated).lstrip()
+        return f"{text}; {named}" if text else named
+
+
+NO_MARK = ImportMark("")
+"""The facts of an operation that no import has sent."""
+
+
+def _kept_apart(text: str, room: int) -> str:
+    """Shorten a user's text to `room` characters, and quote it if it would be read as a fact."""
+    text = text[:room]
+    if text.strip() in (_AMENDED, _CANCELLED) or _DAY.search(text):
+        return f'"{text[: room - 2]}"'
+    return text
+
+
+def _read_mark(note: str, *, is_return: bool = False) -> ImportMark:
+    """Read a note that `ImportMark.note` has written. Orders share their strings to save memory."""
+    found = _NOTE.fullmatch(note)
+    if found is None:
+        return NO_MARK
+    text = found["text"] or ""
+    day = ""
+    if dated := _DAY.search(text):
+        day = dated["day"]
+        text = text[: dated.start()]
+    return ImportMark(
+        intern(found["import_id"].replace(_ESCAPED_SEPARATOR, _SEPARATOR)),
+        intern(day),
+        # Releases up to 0.4 did not quote the user's text, but never amended by a return either.
+        is_amendment=text == _AMENDED and not is_return,
+        is_cancellation=text == _CANCELLED,
+    )
 
 
 class BatchId(NamedTuple):
@@ -93,11 +180,13 @@ class PastCommand(NamedTuple):
 
     def batch(self) -> BatchId | None:
         """Return the command's place in an import, or None if no import can have sent it."""
-        if self.key.startswith(ORDER_KEY):
-            return BatchId(import_in_note(self.effects[0].about.note), "", is_marked=True)
         operations = [effect for effect in self.effects if effect.kind in _OPERATIONS]
+        if not operations:
+            return None
+        if self.key.startswith(ORDER_KEY):
+            return BatchId(_read_mark(operations[0].about.note).import_id, "", is_marked=True)
         # Every operation of a batch has a note: the import's, or that of its row.
-        if not all(effect.about.note and effect.kind in _IMPORTED for effect in operations):
+        if not all(effect.about.note for effect in operations):
             return None
         if not self.key:
             return _unkeyed_batch(operations)
@@ -106,19 +195,63 @@ class PastCommand(NamedTuple):
             return None
         note = note_of_import(found["import_id"])
         is_marked = any(effect.about.note == note for effect in operations)
+        if not is_marked and not _has_form_of_batch(operations):
+            return None  # Other programs use keys such as `order:17` too.
         return BatchId(found["import_id"], found["number"], is_marked)
+
+    def sender(self) -> Sender:
+        """Reduce the command to the little that is needed to read its ledger entries."""
+        batch = self.batch()
+        return Sender(
+            import_id="" if batch is None else intern(batch.import_id),
+            # A share's key hides the command's own, so there the form of the note must do.
+            writes_marks=self.key.startswith((ORDER_KEY, _SHARE_KEY)),
+            undone_import=self.undone_import(),
+        )
+
+
+def _has_form_of_batch(operations: Sequence[Effect]) -> bool:
+    """Return whether an import could have sent these operations as one numbered batch."""
+    kinds = {effect.kind for effect in operations}
+    if Kind.SHIP not in kinds:
+        return kinds <= _IMPORTED
+    # Releases before 0.3 numbered orders too, and sent each as a batch of its own.
+    references = {effect.about.reference for effect in operations}
+    return kinds == {Kind.SHIP} and len(references) == 1
 
 
 def _unkeyed_batch(operations: Sequence[Effect]) -> BatchId | None:
     """Recognize a `set` import without keys, by the random id in its notes."""
+    if any(effect.kind != Kind.SET_ON_HAND for effect in operations):
+        return None
     for effect in operations:
-        found = _UNKEYED_NOTE.fullmatch(effect.about.note)
-        if found and effect.kind == Kind.SET_ON_HAND:
+        if found := _UNKEYED_NOTE.fullmatch(effect.about.note):
             return BatchId(found["import_id"], "", is_marked=True)
     return None
 
 
-def import_of(row: HistoryRow) -> str:
-    """Return the id of the import that has sent a command, or ""."""
-    batch = PastCommand.of(row).batch()
-    return "" if batch is None else batch.import_id
+@frozen
+class Sender:
+    """The origin of a command according to its key. The default is a booking by hand."""
+
+    import_id: str = ""
+    writes_marks: bool = False
+    """Whether each note ends in a mark. In a numbered batch, a row's note is only the user's."""
+    undone_import: str = ""
+    """The id of the import that the command undoes, if an undo has sent it."""
+
+    def mark_of(self, about: Metadata, *, is_sale: bool) -> ImportMark:
+        """Return the importer's facts about one of the command's operations."""
+        if self.writes_marks and about.note:
+            return _read_mark(about.note, is_return=not is_sale and about.reason == "returned")
+        return ImportMark(self.import_id) if self.import_id else NO_MARK
+
+    def has_signed(self, note: str) -> bool:
+        """Return whether an import has written its own id into this note of the command."""
+        if self.writes_marks:
+            return looks_marked(note)
+        return bool(self.import_id) and note == note_of_import(self.import_id)
+
+    def is_undoing(self, about: Metadata) -> bool:
+        """Return whether an effect is an undo's own, and not one that the servers have added."""
+        return bool(self.undone_import) and about.reference == undo_reference(self.undone_import)

@@ -14,6 +14,7 @@ from distinv.api.backend import Backend
 from distinv.errors import OutcomeUnknown
 from distinv.files.booking.import_history import ImportHistory
 from distinv.files.booking.marks import undo_reference, undone_key
+from distinv.files.booking.senders import Senders
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.questions import answer, asking
@@ -43,11 +44,12 @@ async def _was_undone(backend: Backend, import_id: str, successor: str, kind: st
     if kind == "items":  # Such an undo moves no stock, so it has only a key and no ledger entry.
         return await was_used(backend, undone_key(import_id))
     page = await backend.query(query_builders.ledger(reference=undo_reference(import_id), limit=1))
-    if page:
-        return True
-    if not page.archived_to:
+    if not page and not page.archived_to:
         return False
-    # The undo may have been archived while the import that followed it can still be rerun.
+    if page and await Senders(backend).has_undo(import_id):
+        return True
+    # The undo may have been archived, or a release up to 0.4 took a booking by hand for one. Any
+    # import that followed must keep its id, so that a rerun finds its keys.
     return await has_begun(backend, successor)
 
 

@@ -17,7 +17,7 @@ from attrs import define, frozen
 from distinv._util.messages import Message, join_messages
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance
-from distinv.files.orders.days import FIXED_DATE, day_in, may_be_same_order
+from distinv.files.orders.days import FIXED_DATE, may_be_same_order
 from distinv.files.orders.ledger import OrderLedger
 from distinv.files.orders.order import ORDERED, Order, Plan
 from distinv.files.orders.quantities import by_sku, minus_skus
@@ -194,7 +194,7 @@ class ChangeCheck:
             # Under any other heading, a cancelled line may have the date of its cancellation.
             rows = order.of(*ORDERED) if is_order_date else order.of("sold")
             earlier = booked.sold_by
-        listed_days = {day_in(row.about.note) for row in rows} - {""}
+        listed_days = {row.day for row in rows} - {""}
         # An undated sale fits every day, but an undated amendment must not hide its sale's date.
         booked_days = {
             movement.day for movement in earlier if movement.day or not movement.is_amendment

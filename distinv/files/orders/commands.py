@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from itertools import groupby
 from typing import NamedTuple
 
 from attrs import frozen
@@ -14,13 +15,12 @@ from distinv.api import calls
 from distinv.api.calls import Call
 from distinv.errors import TooManyLines
 from distinv.files.booking.importing import BATCH_BYTES
-from distinv.files.booking.marks import note_of_import
+from distinv.files.booking.marks import ImportMark
 from distinv.files.checking.preview import Key
-from distinv.files.orders.ledger import AMENDED, CANCELLED, order_key
+from distinv.files.orders.ledger import order_key
 from distinv.files.orders.order import Order, Plan, TakeBack, earliest_time
-from distinv.files.reading.import_rows import FileKind
+from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.inventory.protocol.commands import (
-    NO_METADATA,
     Adjust,
     LineRow,
     Metadata,
@@ -52,10 +52,13 @@ class OrderCommands:
 
     def sale(self, plan: Plan, key: str) -> Call[Accepted]:
         """Build the command that sells the planned rows of one order."""
-        rows = plan.sale
-        common = Metadata(note=note_of_import(self.import_id), occurred=earliest_time(rows))
-        if any(row.about.note for row in rows):
-            rows = [replace(row, about=self._marked(row.about)) for row in rows]
+        rows: list[ImportRow] = []
+        # Most rows of an order are alike, so they share one note.
+        for (about, day), alike in groupby(plan.sale, lambda row: (row.about, row.day)):
+            mark = ImportMark(self.import_id, day, is_amendment=plan.is_amendment)
+            marked = replace(about, note=mark.note(about.note))
+            rows += [replace(row, about=marked) for row in alike]
+        common = Metadata(occurred=earliest_time(rows))
         operations = [operation for operation, _ in self.kind.ops(rows, common)]
         return calls.together(operations, key)
 
@@ -84,9 +87,12 @@ class OrderCommands:
         """Return the metadata for goods that come back, either physically or only in the books."""
         # Cancelled goods never left, so a count since the sale has already included them.
         reason = "returned" if back.cause in ("return", "returned") else "correction"
-        about = back.row.about if back.row else NO_METADATA
-        note = AMENDED if back.cause == "amended" else about.note
-        return self._marked(Metadata(reason, order.reference, note, about.occurred))
+        if back.row is None:
+            mark = ImportMark(self.import_id, is_amendment=back.cause == "amended")
+            return Metadata(reason, order.reference, mark.note())
+        about = back.row.about
+        note = ImportMark(self.import_id, back.row.day).note(about.note)
+        return Metadata(reason, order.reference, note, about.occurred)
 
     def cancelling(self, levels: Mapping[str, Key]) -> Call[Accepted]:
         """Build the command that records unsold orders as cancelled, with ledger entries of 0.
@@ -94,13 +100,11 @@ class OrderCommands:
         `levels` has the level for each order's entry. A line cannot be 0, so two lines cancel out.
         """
         operations: list[Operation] = []
+        note = ImportMark(self.import_id, is_cancellation=True).note()
         for reference, (sku, location) in levels.items():
-            about = self._marked(Metadata("correction", reference, CANCELLED))
+            about = Metadata("correction", reference, note)
             operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about))
         return calls.together(operations, order_key("", [self.import_id, *levels]))
-
-    def _marked(self, about: Metadata) -> Metadata:
-        return replace(about, note=note_of_import(self.import_id, about.note))
 
     def size_error(self, plan: Plan) -> Message | None:
         """Return an error message if a sale exceeds one command, and so cannot be atomic."""

@@ -1,4 +1,4 @@
-"""Keep the day of an order in its note, to tell apart receipts whose numbers restart."""
+"""Read and compare the days of orders, to tell apart receipts whose numbers restart."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ FIXED_DATE = re.compile(
     r"(order(ed)?|sales?|sold|purchased?|placed|receipt|bestell|auftrags|date|datum|of|on|at){2,}"
 )
 """Matches the normalized heading of a date that stays the same when a sale changes its status."""
-_NOTED = re.compile(r"\(dated ([^()]+)\)")
 
 
 def day_of(date: object, statuses: dict[str, object]) -> str:
@@ -32,14 +31,6 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
     status_text = str(list(statuses.values()))[:80].lower()
     words = " ".join(_WORD.findall(status_text))
     return f"{day}; {words}" if words else day
-
-
-def with_day(note: str, day: str) -> str:
-    return f"{note} (dated {day})".lstrip() if day else note
-
-
-def day_in(note: str) -> str:
-    return found[1] if (found := _NOTED.search(note)) else ""
 
 
 def may_be_same_order(day: str, other_day: str, *, is_fixed: bool) -> bool:

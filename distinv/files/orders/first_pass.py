@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.booking.tally import WITH_A_TOTAL, Tally
-from distinv.files.orders.days import day_of, with_day
+from distinv.files.orders.days import day_of
 from distinv.files.orders.statuses import OrderStatuses
 from distinv.files.orders.verdicts import Place
 from distinv.files.reading.cell_formats import is_blank, is_total
@@ -94,12 +94,8 @@ class OrderPass(FirstPass):
         """Spool a line's rows at their order's position, so that they are read back together."""
         position = self.references.setdefault(self._reference, len(self.references))
         for row in rows:
-            if self._day:
-                row = replace(
-                    row, about=replace(row.about, note=with_day(row.about.note, self._day))
-                )
-            if status:
-                row = replace(row, status=status)
+            if status or self._day:
+                row = replace(row, status=status, day=self._day)
             self._add(row, position)
 
     def _keep_without_units(self, row: Row, status: int) -> None:

@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from sys import intern
 from typing import Any, NamedTuple
 
 from distinv.api import paging, query_builders
@@ -22,13 +21,14 @@ from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.booking.import_history import with_restoring
 from distinv.files.booking.marks import (
     ORDER_KEY,
-    import_in_note,
-    import_of,
+    PastCommand,
+    Sender,
+    looks_marked,
     undo_reference,
 )
+from distinv.files.booking.senders import Senders
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance, Coverage
-from distinv.files.orders.days import day_in
 from distinv.files.orders.reversals import Chains, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.compatibility import effects_of
@@ -42,10 +42,6 @@ from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import LedgerEntry, Page, Reservation
 
-AMENDED = "order changed"
-"""Start of the note of a sale or a reversal that changes the lines of an order."""
-CANCELLED = "order cancelled"
-"""Start of the note of an entry of 0 units, which records that an unsold order was cancelled."""
 LOOKUPS_PER_PAGE = 50
 """Number of lookups by reference that take about as long as reading a full page of the ledger."""
 _NUMBER = re.compile(r"(?P<prefix>#?)(?P<digits>[0-9]+)(?P<suffix>(?:\.0)?)")
@@ -90,6 +86,7 @@ class OrderLedger:
         self._entries: dict[str, list[Movement]] = {}
         """The sales, returns and reversals under each reference, the oldest first."""
         self._chains = Chains()
+        self._senders = Senders(backend)
         self._imports: set[str] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
         self._cancellations: dict[str, set[str]] = {}
@@ -184,22 +181,23 @@ class OrderLedger:
 
     async def _load_undos(self) -> None:
         """Read the undo of each newly found import, which is not under the orders' references."""
+        if self._backend.is_partitioned:
+            return  # Partitions have no undo.
+        undone = self._chains.undone_imports
         while self._imports:
             import_id = self._imports.pop()
-            if import_id and await self._read_reversals(reference=undo_reference(import_id)):
-                self._chains.undone_imports.add(import_id)
+            if import_id and (import_id in undone or await self._senders.has_undo(import_id)):
+                undone.add(import_id)
+                await self._read_reversals(reference=undo_reference(import_id))
 
-    async def _read_reversals(self, **filters: Any) -> bool:
-        """Read the reversals among some ledger entries. Return whether there are any entries."""
+    async def _read_reversals(self, **filters: Any) -> None:
+        """Read the reversals among some ledger entries from the history, to learn their targets."""
         if self._backend.is_partitioned:
-            return False
-        has_entries = False
+            return
         async for page in self._pages(query_builders.ledger, **filters):
             for entry in page:
-                has_entries = True
                 if entry.kind == "reverse":
                     await self._read_command(entry.seq)
-        return has_entries
 
     async def refresh(self, references: Iterable[str]) -> None:
         """Read the entries with these references again."""
@@ -220,37 +218,60 @@ class OrderLedger:
         """Record the entries that sell, return or cancel an order, and skip all others."""
         for entry in entries:
             reference = entry.reference or ""
-            note = entry.note or ""
-            import_id = import_in_note(note)
-            self._imports.add(import_id)
-            if entry.kind == "adjust" and note.startswith(CANCELLED):
-                self._cancellations.setdefault(reference, set()).add(import_id)
-            elif entry.kind == "reverse" and not self._backend.is_partitioned:
+            if entry.kind == "reverse" and not self._backend.is_partitioned:
                 await self._add_reversals(reference, entry.seq)
-            elif _is_sale_or_return(entry, import_id):
-                await self._add_line(reference, entry, import_id)
+            elif entry.kind in _SALES or await self._takes_goods_back(entry):
+                await self._add_line(reference, entry)
+            elif entry.kind == "adjust":
+                await self._add_cancellation(reference, entry)
+
+    async def _sender_of(self, entry: LedgerEntry) -> Sender:
+        """Find out whether an import has sent an entry, and remember to look for its undo."""
+        if not entry.note:
+            return Sender()  # An import leaves no operation without a note.
+        # Releases before 0.3 named the import only in the key if the rows had their own notes.
+        # That matters for an undo, which partitions do not have.
+        if self._backend.is_partitioned and not looks_marked(entry.note):
+            return Sender()
+        sender = await self._senders.of(entry)
+        self._imports.add(sender.import_id)
+        return sender
+
+    async def _takes_goods_back(self, entry: LedgerEntry) -> bool:
+        """Return whether an entry returns goods, unlike a delivery with the order's number."""
+        if entry.kind != "receive":
+            return entry.kind == "reverse"
+        if entry.reason != "correction":
+            return entry.reason == "returned"
+        # An import receives cancelled goods as a correction where it cannot reverse their sale.
+        sender = await self._sender_of(entry)
+        return sender.has_signed(entry.note or "")
+
+    async def _add_cancellation(self, reference: str, entry: LedgerEntry) -> None:
+        """Record an adjustment if it is an import's entry for an order that was never sold."""
+        sender = await self._sender_of(entry)
+        mark = sender.mark_of(_metadata_of(entry), is_sale=False)
+        if mark.is_cancellation:
+            self._cancellations.setdefault(reference, set()).add(mark.import_id)
 
     async def _add_reversals(self, reference: str, seq: int) -> None:
         """Add a command's reversals to an order, once, however many entries they have."""
         movements = self._entries.setdefault(reference, [])
         for movement in await self._read_command(seq):
+            self._imports.add(movement.import_id)
             if movement.target and movement.reference == reference and movement not in movements:
                 movements.append(movement)
 
-    async def _add_line(self, reference: str, entry: LedgerEntry, import_id: str) -> None:
+    async def _add_line(self, reference: str, entry: LedgerEntry) -> None:
         """Add an entry to an order. The entries of one sale form a single movement."""
         movements = self._entries.setdefault(reference, [])
         if not movements or not _continues_sale(entry, movements[-1]):
-            occurred_us = None if entry.occurred_at is None else time_us_of(entry.occurred_at)
-            about = Metadata(entry.reason, reference, entry.note or "", occurred_us)
-            movement = _movement(
-                entry.seq, time_us_of(entry.at), about, import_id, is_sale=entry.kind in _SALES
-            )
-            movement.is_parcel = entry.kind == "fulfill" and not import_id
-            # Earlier releases named the import only in the key if the rows had their own notes.
-            if entry.note and not import_id and not self._backend.is_partitioned:
-                for same in await self._read_command(entry.seq):
-                    movement.import_id = same.import_id
+            sender = await self._sender_of(entry)
+            about = _metadata_of(entry)
+            is_sale = entry.kind in _SALES
+            movement = _movement(entry.seq, time_us_of(entry.at), about, sender, is_sale=is_sale)
+            # An import fulfills only the internal reservations of a sale across partitions.
+            movement.is_parcel = entry.kind == "fulfill" and not movement.import_id
             movements.append(movement)
         level = entry.sku, entry.location
         movements[-1].deltas[self._keys.setdefault(level, level)] += entry.delta
@@ -264,9 +285,9 @@ class OrderLedger:
         chains.commands[seq] = movements
         history = await self._backend.query(query_builders.command_at(seq))
         for row in history.rows:
-            import_id = import_of(row)
-            self._imports.add(import_id)
-            movements += _sales_and_reversals(row, import_id)
+            sender = PastCommand.of(row).sender()
+            self._imports.add(sender.import_id)
+            movements += _sales_and_reversals(row, sender)
         for movement in movements:
             if movement.target:
                 chains.reversals.setdefault(movement.target, []).append(movement)
@@ -381,12 +402,10 @@ class OrderLedger:
         return units
 
 
-def _is_sale_or_return(entry: LedgerEntry, import_id: str) -> bool:
-    """Return whether an entry belongs to an order, unlike a delivery with the same number."""
-    if entry.kind != "receive":
-        return entry.kind in _SALES or entry.kind == "reverse"
-    # An import receives cancelled goods as a correction where it cannot reverse their sale.
-    return entry.reason == "returned" or (bool(import_id) and entry.reason == "correction")
+def _metadata_of(entry: LedgerEntry) -> Metadata:
+    """Return an entry's metadata in the form that the history uses."""
+    occurred_us = None if entry.occurred_at is None else time_us_of(entry.occurred_at)
+    return Metadata(entry.reason, entry.reference or "", entry.note or "", occurred_us)
 
 
 def _continues_sale(entry: LedgerEntry, movement: Movement) -> bool:
@@ -396,11 +415,11 @@ def _continues_sale(entry: LedgerEntry, movement: Movement) -> bool:
     return entry.seq == movement.seq and time_us_of(entry.at) == movement.time_us
 
 
-def _sales_and_reversals(row: HistoryRow, import_id: str) -> Iterable[Movement]:
+def _sales_and_reversals(row: HistoryRow, sender: Sender) -> Iterable[Movement]:
     """Yield a movement for each operation of a command that sells or reverses goods."""
     for effect, restores in with_restoring(effects_of(row)):
         is_sale = effect.kind in SALE_KINDS
-        movement = _movement(row.seq, row.time_us, effect.about, import_id, is_sale=is_sale)
+        movement = _movement(row.seq, row.time_us, effect.about, sender, is_sale=is_sale)
         for line in effect.lines:
             movement.deltas[line.sku, line.location] += line.delta
         target = effect.subject
@@ -416,17 +435,26 @@ def _sales_and_reversals(row: HistoryRow, import_id: str) -> Iterable[Movement]:
 
 
 def _movement(
-    seq: int, time_us: int, about: Metadata, import_id: str, *, is_sale: bool
+    seq: int, time_us: int, about: Metadata, sender: Sender, *, is_sale: bool
 ) -> Movement:
     """Classify an operation, and return its movement without any lines yet."""
+    mark = sender.mark_of(about, is_sale=is_sale)
     kind: MovementKind
     if is_sale:
         kind = "sale"
-    elif about.reference.startswith(undo_reference("")):
+    elif sender.is_undoing(about):
         kind = "undo"
-    elif import_id and about.reason == "correction":
+    elif mark.import_id and about.reason == "correction":
         kind = "cancellation"
     else:
         kind = "return"
-    marks = intern(import_id), about.note.startswith(AMENDED), intern(day_in(about.note))
-    return Movement(seq, time_us, kind, about.reference, about.occurred_at_us, *marks)
+    return Movement(
+        seq,
+        time_us,
+        kind,
+        about.reference,
+        about.occurred_at_us,
+        mark.import_id,
+        mark.is_amendment,
+        mark.day,
+    )

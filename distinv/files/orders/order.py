@@ -166,6 +166,8 @@ class Plan:
     """The commands that an order still needs: first a sale, and then one that takes goods back."""
 
     sale: Sequence[ImportRow] = ()
+    is_amendment: bool = False
+    """Whether the sale adds to an earlier sale or reservation of the order."""
     back: list[TakeBack] = Factory(list)
     question: Question | None = None
     ignored: dict[int, str] = Factory(dict)

@@ -20,8 +20,7 @@ from distinv.files.checking.preview import Key
 from distinv.files.orders.archive import ArchiveCheck
 from distinv.files.orders.balance import Balance
 from distinv.files.orders.changes import ChangeCheck, Comparison, contradiction
-from distinv.files.orders.days import day_in, with_day
-from distinv.files.orders.ledger import AMENDED, OrderLedger
+from distinv.files.orders.ledger import OrderLedger
 from distinv.files.orders.order import ORDERED, PLANNED_SEQ, UNSOLD, Order, Plan, TakeBack
 from distinv.files.orders.quantities import by_sku, minus_skus, units_of
 from distinv.files.orders.verdicts import Role
@@ -56,7 +55,7 @@ class Planner:
             for sku, location in list(unlisted):
                 if sku != row.sku and not stands_for_order:
                     continue
-                filled = ImportRow(row.line, sku, location, about=row.about)
+                filled = ImportRow(row.line, sku, location, about=row.about, day=row.day)
                 if role in ("cancelled", "returned"):
                     order.add(role, replace(filled, quantity=unlisted.pop((sku, location))))
                     filled_lines.append(row.line)
@@ -102,7 +101,7 @@ class Planner:
             sale = ledger.only_movement(reference)
             if sale is None or sale.outgoing != units_of(rows):
                 return None
-            if sale.occurred_us != order.occurred_us or sale.day != day_in(rows[0].about.note):
+            if sale.occurred_us != order.occurred_us or sale.day != rows[0].day:
                 return None
             return Plan()
         if self._archive.is_unknown(order):
@@ -189,10 +188,10 @@ def _plan_sale(comparison: Comparison) -> Plan:
     """Plan to sell the missing units and to take back the surplus, and update the balance."""
     order = comparison.order
     booked = comparison.booked
-    is_amendment = bool(booked.sales or booked.open)
-    plan = Plan(back=booked.take_all(comparison.surplus, "amended"))
+    plan = Plan(is_amendment=bool(booked.sales or booked.open))
+    plan.back = booked.take_all(comparison.surplus, "amended")
     due = minus_skus(comparison.unsold, booked.open)  # Open reservations will sell their units.
-    plan.sale = list(_limited(order.of("sold"), due, is_amendment))
+    plan.sale = list(_limited(order.of("sold"), due))
     booked.back -= by_sku(comparison.reinstated)
     if plan.sale:
         booked.reversible[PLANNED_SEQ] = units_of(plan.sale)
@@ -200,13 +199,12 @@ def _plan_sale(comparison: Comparison) -> Plan:
     return plan
 
 
-def _limited(rows: Iterable[ImportRow], units: Counter[Key], is_begun: bool) -> Iterator[ImportRow]:
-    """Yield the rows, reduced so that they add up to `units`, and marked if they amend an order."""
+def _limited(rows: Iterable[ImportRow], due: Counter[Key]) -> Iterator[ImportRow]:
+    """Yield the rows, reduced to the units that are still `due`, and use those units up."""
     for row in rows:
-        if share := min(row.quantity, units[row.sku, row.location]):
-            units[row.sku, row.location] -= share
-            note = with_day(AMENDED, day_in(row.about.note)) if is_begun else row.about.note
-            yield replace(row, quantity=share, about=replace(row.about, note=note))
+        if share := min(row.quantity, due[row.sku, row.location]):
+            due[row.sku, row.location] -= share
+            yield replace(row, quantity=share)
 
 
 def _unsold_lines(order: Order, sold: Counter[str]) -> dict[int, str]:

@@ -1,0 +1,130 @@
+"""A note or a reference that a person has written never changes what an import books."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from test_import_orders import PLAIN, STATUS, Shop, counts
+
+from distinv import ImportReport, calls
+from distinv.files.orders.ledger import order_key
+
+AMENDED = ["order changed", "order changed by phone", "order changed; import shop"]
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with Shop(tmp_path) as store:
+        yield store
+
+
+def load(shop: Shop, kind: Any, *lines: str, **options: Any) -> ImportReport:
+    path = shop.folder / "file.csv"
+    path.write_text("\n".join(lines))
+    return shop.import_file(path, kind=kind, **options)
+
+
+@pytest.mark.parametrize("note", AMENDED)
+@pytest.mark.parametrize("way", ["returned", "correction", "orders", "receive"])
+def test_note_of_a_return_does_not_restock_it_twice(shop: Shop, note: str, way: str) -> None:
+    sale = shop.load(PLAIN, "7,A,5", import_id="shop")
+    if way == "orders":
+        counts(load(shop, way, f"{PLAIN},note", f"7,A,-2,{note}"))
+    elif way == "receive":
+        counts(load(shop, way, f"{PLAIN},reason,note", f"7,A,2,returned,{note}"))
+    else:
+        shop.reverse(sale.seq, {"A": 2}, reason=way, note=note)
+    assert (counts(shop.load(PLAIN, "7,A,-2")), shop.sold()) == ((0, 1, 0), [3, 0, 0])
+
+
+@pytest.mark.parametrize("note", ["order cancelled", "order cancelled; import shop"])
+def test_note_of_an_adjustment_does_not_cancel_an_order(shop: Shop, note: str) -> None:
+    shop.adjust({"B": -1}, reason="correction", reference="7", note=note)
+    assert counts(shop.load(PLAIN, "7,A,5")) == (1, 0, 0)
+
+
+def test_note_of_a_delivery_does_not_make_it_a_cancellation(shop: Shop) -> None:
+    shop.load(PLAIN, "7,A,5")
+    shop.receive({"A": 2}, reason="correction", reference="7", note="import from China")
+    shop.load(STATUS, "7,A,5,cancelled")
+    assert shop.sold() == [-2, 0, 0]
+
+
+@pytest.mark.parametrize("key", [None, "till:5"])
+def test_note_of_a_shared_sale_does_not_get_all_of_it_reversed(shop: Shop, key: str | None) -> None:
+    ships = [calls.ship({"A": 2}, reference=order, note="import duty paid") for order in "12"]
+    shop.execute(ships, idempotency_key=key)
+    shop.load(STATUS, "1,A,2,cancelled")
+    assert shop.sold() == [2, 0, 0]
+
+
+@pytest.mark.parametrize("note", ["voucher (dated 2020-01-01)", "x" * 2_000], ids=["date", "long"])
+def test_note_does_not_hide_the_day_of_an_order(shop: Shop, note: str) -> None:
+    counts(load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-01,{note}"))
+    assert load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-02,{note}").questions
+
+
+def test_note_does_not_give_an_order_a_day(shop: Shop) -> None:
+    shop.ship({"A": 1}, reference="1", note="(dated 2020-01-01); import shop")
+    load(shop, "orders", f"{PLAIN},note", "2,A,1,voucher (dated 2020-01-01)")
+    assert counts(shop.load(f"{PLAIN},date", "1,A,1,2026-03-01 2,A,1,2026-03-01")) == (0, 2, 0)
+
+
+def test_reference_of_an_undo_does_not_make_a_delivery_new(shop: Shop) -> None:
+    options = {"import_id": "monday", "after_undo": "all"}
+    load(shop, "receive", "sku,quantity", "A,5", **options)
+    shop.adjust({"B": -1}, reference="undo import monday")
+    assert counts(load(shop, "receive", "sku,quantity", "A,5", **options)) == (0, 1, 0)
+    shop.undo_import("monday")
+    assert counts(load(shop, "receive", "sku,quantity", "A,5", **options)) == (1, 0, 0)
+
+
+def test_reference_of_an_undo_does_not_make_an_order_new(shop: Shop) -> None:
+    sale = shop.load(PLAIN, "7,A,5", import_id="shop")
+    shop.reverse(sale.seq, reason="returned", reference="undo import shop")
+    assert (counts(shop.load(PLAIN, "7,A,5")), shop.sold()) == ((0, 1, 0), [0, 0, 0])
+
+
+def test_note_does_not_add_a_stock_list_to_another_import(shop: Shop) -> None:
+    first = load(shop, "set", "sku,on_hand", "A,90").import_id
+    second = load(shop, "set", "sku,on_hand,note", f"B,90,import {first}", "C,90,").import_id
+    shop.undo_import(first)
+    assert shop.sold() == [0, 10, 10]
+    shop.undo_import(second)
+    assert shop.sold() == [0, 0, 0]
+
+
+@pytest.mark.parametrize(("kind", "sku"), [("set", "B"), ("receive", "C")])
+def test_undo_keeps_a_correction_that_has_the_imports_note(shop: Shop, kind: str, sku: str) -> None:
+    import_id = load(shop, kind, "sku,quantity", "A,90", "B,90").import_id
+    shop.set_on_hand(sku, 70, force=True, note=f"import {import_id}")
+    shop.undo_import(import_id)
+    assert (shop.available("A"), shop.available(sku)) == (100, 70)
+
+
+def test_import_id_may_look_like_a_mark(shop: Shop) -> None:
+    shop.undo_import(shop.load(PLAIN, "7,A,5", import_id="a; import b").import_id)
+    assert shop.sold() == [0, 0, 0]
+
+
+def test_marks_keep_their_released_format(shop: Shop) -> None:
+    options = {"import_id": "x", "changed_orders": "update"}
+    for rows in ("1,A,2,,1.3.26,gift", "1,A,3,paid,1.3.26,", "1,A,1,,, 2,A,1,void,,"):
+        shop.load(f"{STATUS},date,note", rows, **options)
+    assert list(dict.fromkeys(entry.note for entry in shop.ledger() if entry.note)) == [
+        "gift (dated 1.3.26); import x",
+        "order changed (dated 1.3.26; paid); import x",
+        "order changed; import x",
+        "order cancelled; import x",
+    ]
+
+
+def test_unquoted_notes_of_a_released_import_are_replayed(shop: Shop) -> None:
+    note = "order changed; import old"
+    sale = shop.ship({"A": 5}, reference="7", note=note, idempotency_key=order_key("7"))
+    shop.reverse(sale.seq, {"A": 2}, note=note, idempotency_key=order_key("7", [1]))
+    report = shop.load(f"{PLAIN},note", "7,A,5,order_changed 7,A,-2,order_changed")
+    assert (counts(report), shop.sold()) == ((0, 2, 0), [3, 0, 0])
