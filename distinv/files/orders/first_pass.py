@@ -124,12 +124,20 @@ class OrderPass(FirstPass):
         rows = [] if ordered is None else [ordered]
         if self._error is None:
             for column in totals:
-                total = self._read_row(Row(row.line, values | {"quantity": values[column]}))
+                total = self._read_row(self._total_of(row, column))
                 if total is not None:
                     rows.append(replace(total, column=column))
         if rows and not is_blank(values.get("sale_reference")):
             return self._with_sale(rows, f"{self._prefix}{values['sale_reference']}")
         return rows
+
+    def _total_of(self, row: Row, column: str) -> Row:
+        """Return a line as the row of its returned or cancelled units."""
+        values = row.values | {"quantity": row.values[column]}
+        if not self.table.heading_for("occurred_at"):
+            # An option has dated the order. Its goods came back later, possibly after a count.
+            values.pop("occurred_at", None)
+        return Row(row.line, values)
 
     def _with_sale(self, rows: list[ImportRow], sale: str) -> list[ImportRow]:
         """Link rows to the sale that they return, and remember to look it up in the ledger."""

@@ -1,0 +1,361 @@
+"""An import uses the times in a file, or asks or warns if they would change the stock."""
+
+import json
+from datetime import timedelta
+from typing import get_args
+
+import pytest
+from support.dated_shop import DatedShop, hour
+
+from distinv import AnswerNeeded, InvalidRequest, Layout, PartitionedClient, VersionMismatch, calls
+from distinv.api import query_builders
+from distinv.files.reading.import_rows import COUNTED, FILE_KINDS, ImportKind
+from distinv.files.timing import sheets
+from distinv.files.timing.spellings import is_time, read_time
+from distinv.testing import MemoryCluster, jumping_clock
+
+WANTED = {kind.name: kind.wanted for kind in FILE_KINDS} | {"count": COUNTED}
+TIMED_KINDS = [kind for kind in get_args(ImportKind) if "occurred_at" in WANTED[kind].all]
+LINES = {
+    "count": {"sku": "MUG", "on_hand": 20},
+    "set": {"sku": "MUG", "on_hand": 20},
+    "receive": {"sku": "MUG", "quantity": 5},
+    "adjust": {"sku": "MUG", "quantity": -5},
+    "orders": {"reference": "17", "sku": "MUG", "quantity": 5},
+}
+"""What happened at 08:00. A new kind of import fails here until it has a line."""
+MORNING = "2026-03-02 08:00"
+
+every_kind = pytest.mark.parametrize("kind", TIMED_KINDS)
+
+
+class Shop(DatedShop):
+    def load(self, kind, *rows, **options):
+        """Import rows in the evening, and apply them if they are a count."""
+        if options.get("format") == "json":
+            self.file.write_text(json.dumps(rows))
+        else:
+            lines = [rows[0], *[row.values() for row in rows]]
+            self.file.write_text("".join(";".join(map(str, line)) + "\n" for line in lines))
+        self.at(20)
+        count = self.open_count() if kind == "count" else None
+        report = self.import_file(self.file, kind=kind, count=count, **options)
+        if count:
+            self.apply_count(count)
+        return report
+
+    def question(self, kind, *rows, **options):
+        before = self.mugs
+        with pytest.raises(AnswerNeeded) as asked:
+            self.load(kind, *rows, **options)
+        (question,) = asked.value.questions
+        assert (question.kind, self.mugs) == ("time", before)
+        return question
+
+    def overtake(self, kind):
+        """Book something at noon that makes the morning's time matter, and return the shelf."""
+        if WANTED[kind].subject == "stock":
+            self.at(12).purchase({"MUG": 5})
+        else:
+            self.at(12).count_mugs(25 if kind == "receive" else 15)
+        return self.mugs
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with Shop() as opened:
+        opened.file = tmp_path / "file"
+        yield opened
+
+
+@pytest.fixture
+def warnings(caplog):
+    return lambda: [record for record in caplog.records if record.name == "distinv.files.timing"]
+
+
+@every_kind
+@pytest.mark.parametrize(
+    "cells",
+    [
+        {"Zorp": MORNING},
+        {"Datum": "02.03.2026"},
+        {"Date": "3/2/26 8:00 AM"},
+        {"Tag": "2. März 2026", "Uhrzeit": "08:00"},
+        {"Created": MORNING, "Updated": "2026-03-02 08:05"},
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("format", ["csv", "json"])
+def test_time_that_matters_is_asked_about_and_the_answer_works(shop, kind, cells, format):
+    shelf = shop.overtake(kind)
+    question = shop.question(kind, LINES[kind] | cells, format=format)
+    report = shop.load(kind, LINES[kind] | cells, format=format, **question.answers[0].options)
+    assert (report.applied, shop.mugs) == (1, shelf)
+
+
+@every_kind
+@pytest.mark.parametrize("uses_time", [True, False])
+def test_layout_asks_once_and_keeps_the_answer(shop, kind, uses_time, warnings):
+    row = LINES[kind] | {"Zorp": MORNING}
+    layout = shop.load(kind, row, dry_run=True).layout
+    if WANTED[kind].subject == "stock":
+        shop.purchase({"MUG": 5})
+    else:
+        shop.count_mugs(12)
+    shelf = shop.mugs
+    answer = shop.question(kind, row, layout=layout).answers[0 if uses_time else -1]
+    layout = shop.load(kind, row, layout=layout, dry_run=True, **answer.options).layout
+    assert layout.decisions()["times"] == answer.options["times"]
+    shop.load(kind, row, layout=Layout.from_toml(layout.to_toml()))
+    assert (shop.mugs == shelf, warnings()) == (uses_time, [])
+
+
+@every_kind
+def test_option_dates_a_file_without_times(shop, kind):
+    shelf = shop.overtake(kind)
+    assert (shop.load(kind, LINES[kind], occurred_at=hour(8)).applied, shop.mugs) == (1, shelf)
+
+
+@every_kind
+def test_occurred_at_column_is_used_or_asked_about(shop, kind):
+    shelf = shop.overtake(kind)
+    row = LINES[kind] | {"occurred_at": MORNING}
+    options = shop.question(kind, row).answers[0].options if kind == "set" else {}
+    assert (shop.load(kind, row, **options).applied, shop.mugs) == (1, shelf)
+
+
+@every_kind
+@pytest.mark.parametrize("cell", ["2026-03-02 13:00", "03/02/2026 13:00", "2999-01-01", "8.30"])
+def test_time_that_changes_nothing_is_not_mentioned(shop, kind, cell, warnings):
+    shop.overtake(kind)
+    assert (shop.load(kind, LINES[kind] | {"Date": cell}).applied, warnings()) == (1, [])
+
+
+@every_kind
+@pytest.mark.parametrize(("cell", "columns"), [("08:00", None), (MORNING, {"Zorp": ""})])
+def test_column_without_a_day_or_that_a_person_ignores_warns(shop, kind, cell, columns, warnings):
+    shop.overtake(kind)
+    report = shop.load(kind, LINES[kind] | {"Zorp": cell}, columns=columns)
+    assert (report.applied, len(warnings())) == (1, 1)
+    assert any("check that stock" in note for note in report.notes)
+
+
+# --- sheets -----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("figure", "cell"), [(15, MORNING), (0, "2025-01-01"), (14, "2.3.2026")])
+def test_current_figures_beside_another_date_only_warn(shop, figure, cell, warnings):
+    shop.overtake("set")
+    shop.load("set", {"sku": "MUG", "on_hand": figure, "Last delivery": cell})
+    assert (shop.mugs, len(warnings())) == (figure, 1)
+
+
+def test_nightly_stock_list_with_old_dates_is_silent(shop, warnings):
+    shop.set_on_hand("MUG", 20, force=True)
+    for figure in 18, 20, 18:
+        shop.load("set", {"sku": "MUG", "on_hand": figure, "Created": "2025-01-01"})
+    assert (shop.mugs, warnings()) == (18, [])
+
+
+def test_sheet_from_before_a_recount_asks(shop):
+    shop.at(12).count_mugs(17)
+    shop.question("count", LINES["count"] | {"Zorp": MORNING})
+
+
+def test_scans_of_one_item_have_their_earliest_time(shop):
+    shop.overtake("count")
+    rows = [{"sku": "MUG", "on_hand": 9, "Zorp": time} for time in ("2026-03-02 13:00", MORNING)]
+    shop.load("count", *rows, **shop.question("count", *rows).answers[0].options)
+    assert shop.mugs == 13
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_long_sheet_is_checked_or_warns(shop, is_busy, monkeypatch, warnings):
+    skus = [f"CUP-{number}" for number in range(30)]
+    shop.execute(map(calls.put_item, skus))
+    shop.overtake("count")
+    rows = [{"sku": sku, "on_hand": 20, "Zorp": MORNING} for sku in (*skus, "MUG")]
+    if is_busy:
+        monkeypatch.setattr(sheets, "_PAGES_FOR_RECENT", 0)
+        assert (shop.load("count", *rows).applied, len(warnings())) == (31, 1)
+    else:
+        assert "line 32" in shop.question("count", *rows).text
+
+
+def test_many_movements_that_end_in_balance_do_not_hide_an_earlier_one(shop):
+    shop.overtake("count")
+    shop.execute([calls.receive({"MUG": 1}), calls.ship({"MUG": 1})] * 30)
+    shop.question("count", LINES["count"] | {"Zorp": MORNING})
+
+
+def test_time_in_the_title_of_a_sheet_warns(shop, warnings):
+    shop.overtake("set")
+    shop.file.write_text("Inventur vom 02.03.2026 08:00 (Anna)\n\nsku;on_hand\nMUG;20\n")
+    shop.import_file(shop.file, kind="set")
+    assert len(warnings()) == 1
+
+
+# --- movements --------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("counted", "cells"),
+    [
+        (20, {"Ordered": MORNING}),
+        (19, {"Date": "2026-03-02"}),
+        (19, {"Ordered": MORNING, "Left": "2026-03-02 15:00"}),
+    ],
+)
+def test_sale_that_the_count_seems_not_to_have_seen_only_warns(shop, counted, cells, warnings):
+    shop.at(12).count_mugs(counted)
+    shop.load("orders", LINES["orders"] | cells)
+    assert (shop.mugs, len(warnings())) == (counted - 5, 1)
+
+
+def test_movement_before_a_line_of_an_open_stocktake_asks(shop):
+    shop.at(12).record_count(shop.open_count(), {"MUG": 15})
+    shop.question("adjust", LINES["adjust"] | {"Date": MORNING})
+
+
+@pytest.mark.parametrize("kind", ["orders", "receive"])
+def test_lines_that_were_booked_before_the_count_are_not_asked_about(shop, kind, warnings):
+    row = LINES[kind] | {"Date": MORNING}
+    shop.load(kind, row)
+    shop.count_mugs(7)
+    assert (shop.load(kind, row).replayed, shop.mugs, warnings()) == (1, 7, [])
+
+
+def test_return_from_before_a_count_is_not_restocked_twice(shop):
+    shop.purchase({"MUG": 5}, reference="17")
+    shop.at(12).count_mugs(17)
+    row = {"reference": "C17", "sku": "MUG", "quantity": -2, "Date": MORNING}
+    report = shop.load("orders", row, **shop.question("orders", row).answers[0].options)
+    assert (report.applied, shop.mugs) == (1, 17)
+
+
+@pytest.mark.parametrize(
+    ("cells", "shelf"), [({"returned_quantity": 2}, 17), ({"status": "returned"}, 20)]
+)
+def test_date_of_an_order_is_not_the_date_of_its_return(shop, cells, shelf):
+    shop.overtake("orders")
+    row = LINES["orders"] | {"Date": MORNING}
+    shop.load("orders", row, times={"Date": "use"})
+    shop.load("orders", row | cells, times={"Date": "use"})
+    assert shop.mugs == shelf
+
+
+def test_servers_that_cannot_tell_their_counts_cause_a_warning(shop, monkeypatch, warnings):
+    def refuse(keys):
+        raise VersionMismatch("unknown query")
+
+    monkeypatch.setattr(query_builders, "latest_counts", refuse)
+    shop.load("receive", LINES["receive"] | {"Date": MORNING})
+    assert (shop.mugs, len(warnings())) == (25, 1)
+
+
+# --- spellings --------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("cell", ["2026-03-02", "03/02/2026 08:00"])
+def test_ambiguous_dates_are_not_used_without_an_answer(shop, cell):
+    row = LINES["receive"] | {"Date": cell}
+    for answer in shop.question("receive", row, times={"Date": "use"}).answers:
+        assert not shop.load("receive", row, dry_run=True, **answer.options).errors
+
+
+@pytest.mark.parametrize("cell", ["yesterday", "2026-03-02 08:00 XYZ"])
+def test_unreadable_time_rejects_its_line(shop, cell):
+    rows = [LINES["receive"] | {"Date": text} for text in (MORNING, cell)]
+    assert [error.line for error in shop.load("receive", *rows, times={"Date": "use"}).errors] == [
+        3
+    ]
+
+
+@pytest.mark.parametrize("times", [{"Date": "use"}, {"Date": "day-end"}])
+def test_chosen_column_with_only_unreadable_times_is_not_dropped(shop, times):
+    report = shop.load("receive", LINES["receive"] | {"Date": "Monday"}, times=times)
+    assert (len(report.errors), shop.mugs) == (1, 20)
+
+
+@pytest.mark.parametrize("times", ["Date", {"Date": "yes"}, {"Date": "use,ymd"}, {"Date": 1}])
+def test_invalid_choice_is_rejected(shop, times):
+    with pytest.raises(InvalidRequest, match="times must map"):
+        shop.load("receive", LINES["receive"], times=times)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "2026-03-02T20:00:00.000",
+        "2026/3/2 20:00",
+        "Mo, 02.03.26, 20.00 Uhr",
+        "02-03-2026 20h00",
+        "Monday, March 2nd, 2026 8:00 p.m.",
+        "2-Mar-26 20:00",
+        "2 de marzo de 2026 20:00",
+        "2026年3月2日 20:00",
+        f"{hour(20):%Y-%m-%d %H:%M:%S %z}",
+        f"{hour(20) - hour(20).utcoffset() - timedelta(hours=8):%b %d, %Y %I:%M:%S %p} PST",
+    ],
+)
+def test_local_spelling_is_read(text):
+    assert read_time(text).period().start_us == hour(20).timestamp() * 10**6
+
+
+@pytest.mark.parametrize(
+    "text", ["", "12.50", "1.2.3", "31.02.2026", "0000-00-00", "4006381333931"]
+)
+def test_other_cell_is_no_time(text):
+    assert not is_time(text)
+
+
+# --- other files and clients ------------------------------------------------------------------
+
+
+def test_new_items_and_locations_have_no_history(shop):
+    shop.overtake("set")
+    row = {"sku": "TEAPOT", "location": "attic", "on_hand": 3, "Zorp": MORNING}
+    assert shop.load("set", row, create=True).applied == 1
+
+
+def test_order_has_the_date_of_its_first_line(shop):
+    shop.execute([calls.put_item("CUP"), calls.receive({"CUP": 9})])
+    shop.overtake("orders")
+    rows = LINES["orders"] | {"sku": "CUP", "Date": MORNING}, LINES["orders"] | {"Date": ""}
+    report = shop.load("orders", *rows, **shop.question("orders", *rows).answers[0].options)
+    assert (report.applied, shop.mugs) == (2, 15)
+
+
+@pytest.mark.slow
+def test_workbook_with_a_date_cell_and_a_time_cell_is_dated(shop):
+    workbook = pytest.importorskip("openpyxl").Workbook()
+    workbook.active.append(["sku", "on_hand", "Tag", "Uhrzeit"])
+    workbook.active.append(["MUG", 20, hour(8).date(), hour(8).time()])
+    workbook.save(path := shop.file.with_suffix(".xlsx"))
+    shop.overtake("set")
+    with pytest.raises(AnswerNeeded):
+        shop.import_file(path, kind="set")
+    assert (shop.import_file(path, kind="set", times={"Tag": "use"}).applied, shop.mugs) == (1, 15)
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
+@pytest.mark.parametrize("size", [4, 30])
+async def test_partitioned_inventory_asks_too(anyio_backend, tmp_path, size):
+    skus = [f"CUP-{number}" for number in range(size)]
+    path = tmp_path / "file.csv"
+    async with (
+        MemoryCluster(1, name="shop-1") as first,
+        MemoryCluster(1, name="shop-2") as second,
+        PartitionedClient([first.client(), second.client()]) as client,
+    ):
+        for sku in skus:
+            await client.put_item(sku)
+            receipt = await client.set_on_hand(sku, 9, force=True, reason="count")
+        lines = "".join(f"{sku},5,{receipt.at - timedelta(hours=2)}\n" for sku in skus)
+        for kind, amount in ("receive", "quantity"), ("set", "on_hand"):
+            path.write_text(f"sku,{amount},Zorp\n{lines}")
+            with pytest.raises(AnswerNeeded):
+                await client.import_file(path, kind=kind)
+            await client.import_file(path, kind=kind, times={"Zorp": "use"})
+        assert {level.on_hand for level in await client.levels(skus)} == {9}
