@@ -76,6 +76,8 @@ def test_scans_keep_their_time_through_sleep_or_a_set_clock_but_not_both(shop):
     assert lines(shop) == {"MUG": (2, 9), "CUP": (2, 9)}
     phone.page.reload()
     expect(phone.page.locator("#refused p")).to_contain_text(["clock was changed"] * 2)
+    phone.press("Dismiss all")
+    assert phone.refusals() == []
 
 
 def test_queue_waits_for_its_author(shop):

@@ -2,14 +2,16 @@
 "use strict";
 
 const isWaiting = (entry) => entry.status === "waiting";
+const isHeld = (entry) => entry.status === "held";
 
 function showQueue() {
   const counts = queue.own("count");
   const waitingCounts = counts.filter(isWaiting);
-  const refusedCounts = counts.filter((entry) => entry.status === "held");
+  const refusedCounts = counts.filter(isHeld);
   const foreign = queue.entries.filter((entry) => entry.owner !== OWNER && entry.status !== "booked");
   showRows(byId("bookings"), queue.own("booking").map(bookingRow));
   showRows(byId("refused"), refusedCounts.reverse().map(refusedCountRow));
+  byId("dismiss-all").hidden = refusedCounts.length < 2;
   showNumber(byId("waiting"), waitingCounts.length);
   showNumber(byId("foreign"), foreign.length);
 }
@@ -80,6 +82,9 @@ function startQueue() {
   queue.changeListeners.push(showQueue);
   onRowAction("dismiss", (entry) => queue.remove(entry));
   onRowAction("confirm", (entry) => queue.confirm(entry));
+  byId("dismiss-all").firstElementChild.addEventListener("click", () => {
+    queue.remove(...queue.own("count").filter(isHeld));
+  });
   warnBeforeClosing();
   queue.restore();
   // The first attempt waits until the screens' scripts have registered their listeners.

@@ -15,6 +15,7 @@
 //   status     "waiting", and then "booked" or "held". A held entry was refused, and stays on the
 //              screen with its `problem` until a person deals with it.
 //   notBefore  The cluster time until which the server has postponed it.
+//   isDelayed  Whether a request for it has failed, so that its author may have moved on.
 "use strict";
 
 const SCANS_PER_REQUEST = 100;
@@ -121,8 +122,12 @@ class Queue {
     this.isSending = true;
     try {
       while (this.next()) {
-        const wasAnswered = await this.advance(this.next());
-        if (!wasAnswered) return;
+        const entry = this.next();
+        const wasAnswered = await this.advance(entry);
+        if (!wasAnswered) {
+          entry.isDelayed = true;
+          return;
+        }
         this.save();
       }
     } finally {

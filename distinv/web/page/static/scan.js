@@ -375,7 +375,7 @@ class ScanScreen {
     const isWatched = entry === queue.own("booking").at(-1) && clock.now() < this.watchedUntil;
     const isFormInUse = hasLines(this.draft) || this.code.value || !this.hasSettingsOf(entry);
     const problem = response.page.getElementById("problem");
-    if (!isWatched || isFormInUse || !problem) return;
+    if (!isWatched || entry.isDelayed || isFormInUse || !problem) return;
     const isOld = clock.now() - entry.madeAt > SAME_CUSTOMER_MS;
     this.reopen(entry, isOld ? entry.madeAt : undefined);
     this.showProblem(problem);
