@@ -20,8 +20,9 @@ from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
 from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
-from distinv.files.reading.opening import above_headings, check_options
-from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.reading.opening import above_headings
+from distinv.files.reading.options import ReadingOptions, check_options
+from distinv.files.reading.table import Table
 from distinv.files.timing.unused import check_unused_times
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.rules import is_text

@@ -16,7 +16,8 @@ from distinv.errors import InvalidRequest
 from distinv.files.export.writing import as_text, write_rows
 from distinv.files.parsing import cells
 from distinv.files.reading.columns import Wanted
-from distinv.files.reading.table import ReadingOptions, Row
+from distinv.files.reading.options import ReadingOptions
+from distinv.files.reading.row_reader import Row
 from distinv.files.suggesting.detection import open_table
 
 WANTED = Wanted(("sku", "quantity"), ("note",), "changes")

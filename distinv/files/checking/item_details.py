@@ -30,7 +30,8 @@ from distinv.files.checking.units import Units
 from distinv.files.export.exporting import reorder_point_pages
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow, amount_of
-from distinv.files.reading.table import Row, Table
+from distinv.files.reading.row_reader import Row
+from distinv.files.reading.table import Table
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
 from distinv.inventory.protocol.commands import (
     Operation,

@@ -16,7 +16,7 @@ from distinv.files.orders.ledger import OrderLedger
 from distinv.files.orders.order import ORDERED, Order, Plan
 from distinv.files.orders.quantities import by_sku
 from distinv.files.questions import answer
-from distinv.files.reading.table import ReadingOptions
+from distinv.files.reading.options import ReadingOptions
 from distinv.model import Question
 
 _LEFT_OUT = Message("of orders that may be in the archived history")

@@ -17,8 +17,9 @@ from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.corrections import INHERITED_CHARS
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow
+from distinv.files.reading.row_reader import Row
 from distinv.files.reading.spool import Spool
-from distinv.files.reading.table import Row, Table
+from distinv.files.reading.table import Table
 from distinv.inventory.protocol.commands import Metadata, check_metadata
 from distinv.model import Question
 

@@ -26,9 +26,8 @@ from distinv.files.parsing.json_cells import json_rows
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
-from distinv.files.reading.options import check_options as check_options
-from distinv.files.reading.options import overridden as overridden
-from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.reading.options import ReadingOptions
+from distinv.files.reading.table import Table
 from distinv.files.words import heading_of
 from distinv.model import Question
 

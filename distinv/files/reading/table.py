@@ -23,10 +23,8 @@ from distinv.files.reading.columns import (
     numbered_labels,
 )
 from distinv.files.reading.corrections import Corrections, is_negative
-from distinv.files.reading.options import ReadingOptions as ReadingOptions
-from distinv.files.reading.options import with_answers, with_origins
-from distinv.files.reading.row_reader import Row as Row
-from distinv.files.reading.row_reader import RowReader as RowReader
+from distinv.files.reading.options import ReadingOptions, with_answers, with_origins
+from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.skip_rules import SkipRules, TestedLine
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning

@@ -104,7 +104,7 @@ class IgnoredColumns:
             return False
         if label is None:  # Layouts without origins do not list an answer about a nameless column.
             return any(entry.startswith("columns.") for entry in layout.guessed)
-        column = self._evidence._columns.get(heading)
+        column = self._evidence.summary(heading)
         return column is not None and _reverses_lines(column, layout.kind)
 
 

@@ -12,7 +12,8 @@ from distinv.files.parsing.encodings import inspect_file
 from distinv.files.questions import asking
 from distinv.files.reading import opening
 from distinv.files.reading.columns import Wanted
-from distinv.files.reading.table import ReadingOptions, RowReader
+from distinv.files.reading.options import ReadingOptions
+from distinv.files.reading.row_reader import RowReader
 from distinv.files.suggesting.dated_sheets import other_periods
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.heading_row import find_heading_row

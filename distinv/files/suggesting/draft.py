@@ -14,8 +14,8 @@ from distinv.errors import AnswerNeeded
 from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.columns import Columns, Wanted
 from distinv.files.reading.import_rows import COUNTED, kind_of
-from distinv.files.reading.opening import check_options
-from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.reading.options import ReadingOptions, check_options
+from distinv.files.reading.table import Table
 from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.detection import open_table
 from distinv.files.suggesting.guessed_table import GuessedTable, first_roles

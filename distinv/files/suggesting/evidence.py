@@ -20,7 +20,8 @@ from attrs import Factory, define
 from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import is_negative
-from distinv.files.reading.table import RowReader, Table
+from distinv.files.reading.row_reader import RowReader
+from distinv.files.reading.table import Table
 from distinv.files.suggesting import location_doubts, quantity_doubts, status_doubts
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import matches

@@ -18,7 +18,8 @@ from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
-from distinv.files.reading.table import INHERITED, OUTER, Row, RowReader, Table
+from distinv.files.reading.row_reader import Row, RowReader
+from distinv.files.reading.table import INHERITED, OUTER, Table
 from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
@@ -158,7 +159,7 @@ class GuessedTable(Table):
                 inward = [*words, EMPTY]
             statuses = dict.fromkeys(inward, "in") | statuses
         if self.options.decimal:  # Prices that were never compared with it must not contradict it.
-            compared = [label for label in layout.prices if self._evidence._columns.get(label)]
+            compared = [label for label in layout.prices if self._evidence.summary(label)]
             layout = evolve(layout, prices=tuple(compared))
         free_text = [
             label for label, role in roles.items() if role == IGNORE and self._is_free_text(label)
@@ -169,7 +170,7 @@ class GuessedTable(Table):
         """Return whether a column holds words that are not locations, as towns or names do."""
         if topic_of(label) == "place" or mentions_place(label):
             return False
-        column = self._evidence._columns.get(label)
+        column = self._evidence.summary(label)
         if column is None:  # Without rows, only the heading could have pointed to locations.
             return True
         words = [

@@ -12,7 +12,8 @@ from attrs import frozen
 from distinv._util.messages import Message, join_messages, term
 from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, ignore
-from distinv.files.reading.table import Row, Table
+from distinv.files.reading.row_reader import Row
+from distinv.files.reading.table import Table
 from distinv.files.suggesting.missing_columns import choices
 from distinv.files.suggesting.places import section_place
 from distinv.files.suggesting.titles import book_at

@@ -14,7 +14,8 @@ from distinv.errors import InvalidRequest
 from distinv.files.questions import asking
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import positions_of
-from distinv.files.reading.table import Row, Table
+from distinv.files.reading.row_reader import Row
+from distinv.files.reading.table import Table
 from distinv.files.timing.choices import DAY_END, MONTH_FIRST, USE, Choice, answers_for, check_times
 from distinv.files.timing.columns import TimeColumn, time_columns
 from distinv.files.timing.lines import WrittenTimes
