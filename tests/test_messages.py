@@ -7,7 +7,15 @@ import attrs
 import msgspec
 import pytest
 
-from distinv import AnswerNeeded, InvalidRequest, InventoryStore, Layout, NoLeader, UnknownItem
+from distinv import (
+    AnswerNeeded,
+    InvalidRequest,
+    InventoryStore,
+    Layout,
+    NoLeader,
+    OutcomeUnknown,
+    UnknownItem,
+)
 from distinv._util.messages import Message, join_messages, text_of, translate, with_paths
 from distinv.cli.problems import describe
 from distinv.client.attempts import still_unknown
@@ -58,6 +66,7 @@ def test_http_rewords_advice_but_not_data():
     problem = pytest.importorskip("distinv.web.problems").problem
     unknown = error_of(Reason.NO_ITEM_YET, "with put_item")
     assert b"'with put_item': create it with PUT /items/SKU" in problem(unknown).body
+    assert b"Use the `outcome` link" in problem(OutcomeUnknown(idempotency_key="key")).body
     assert b"use the `outcome` link" in problem(still_unknown("key", NoLeader())).body
 
 

@@ -111,9 +111,11 @@ def _own_templates(error: DistinvError) -> dict[str, str]:
         ),
     }
     if isinstance(error, OutcomeUnknown) and error.idempotency_key:
-        command = f"distinv resolve {quote(error.idempotency_key)}"
-        advice = f"Send it again with the same key, or use `{command}`."
-        templates[RESOLVE_ADVICE.template] = escaped(advice)
+        command = escaped(f"`distinv resolve {quote(error.idempotency_key)}`")
+        templates[default_text(OutcomeUnknown)] = (
+            f"The command may have been applied. Use {command} to find out."
+        )
+        templates[RESOLVE_ADVICE.template] = f"Send it again with the same key, or use {command}."
     return templates
 
 

@@ -27,6 +27,9 @@ _OWN_TEMPLATES = {
         "an import of counts requires a stocktake, as `count=ID`, and no other kind of import "
         "accepts one"
     ),
+    default_text(OutcomeUnknown): (
+        "The command may have been applied. Use the `outcome` link to find out."
+    ),
     RESOLVE_ADVICE.template: "Send it again with the same key, or use the `outcome` link.",
 }
 """Replacements for the library's templates whose advice is different over HTTP."""
