@@ -128,3 +128,10 @@ def test_unquoted_notes_of_a_released_import_are_replayed(shop: Shop) -> None:
     shop.reverse(sale.seq, {"A": 2}, note=note, idempotency_key=order_key("7", [1]))
     report = shop.load(f"{PLAIN},note", "7,A,5,order_changed 7,A,-2,order_changed")
     assert (counts(report), shop.sold()) == ((0, 2, 0), [3, 0, 0])
+
+
+def test_unquoted_day_in_a_released_imports_note_is_replayed(shop: Shop) -> None:
+    note = "voucher (dated 2020-01-01)"
+    shop.ship({"A": 5}, reference="7", note=f"{note}; import old", idempotency_key=order_key("7"))
+    report = load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-01,{note}")
+    assert counts(report) == (0, 1, 0)

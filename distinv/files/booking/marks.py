@@ -97,6 +97,8 @@ class ImportMark:
     """Whether the operation changes the lines of an order that was already booked."""
     is_cancellation: bool = False
     """Whether the operation only records that an unsold order was cancelled."""
+    dated_text: str = ""
+    """The text from which `day` was read. Up to release 0.4, all of it could be a row's note."""
 
     def note(self, text: str = "") -> str:
         """Return the note for an operation of an order, with as much of the row's text as fits."""
@@ -141,6 +143,7 @@ def _read_mark(note: str, *, is_return: bool = False) -> ImportMark:
         # Releases up to 0.4 did not quote the user's text, but never amended by a return either.
         is_amendment=text == _AMENDED and not is_return,
         is_cancellation=text == _CANCELLED,
+        dated_text=intern(found["text"]) if day else "",
     )
 
 

@@ -24,6 +24,7 @@ from distinv.files.orders.quantities import by_sku, minus_skus
 from distinv.files.orders.reversals import Movement
 from distinv.files.orders.verdicts import status_question
 from distinv.files.questions import answer
+from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.words import heading_of, scope_of
 from distinv.model import MAIN, Question
@@ -195,10 +196,7 @@ class ChangeCheck:
             rows = order.of(*ORDERED) if is_order_date else order.of("sold")
             earlier = booked.sold_by
         listed_days = {row.day for row in rows} - {""}
-        # An undated sale fits every day, but an undated amendment must not hide its sale's date.
-        booked_days = {
-            movement.day for movement in earlier if movement.day or not movement.is_amendment
-        }
+        booked_days = _booked_days(earlier, rows)
         if not listed_days or not booked_days:
             return False
         pairs = product(listed_days, booked_days)
@@ -227,6 +225,19 @@ class ChangeCheck:
             label = Message("add the lines, and keep the earlier ones")
             answers.append(answer(label, changed_orders="add"))
         return Question("changed_order", "", difference.text, tuple(answers))
+
+
+def _booked_days(movements: Sequence[Movement], rows: Sequence[ImportRow]) -> set[str]:
+    """Return the days with which to compare the rows. An undated sale has "", which fits any."""
+    notes = {row.about.note for row in rows}
+    days = set()
+    for movement in movements:
+        if movement.is_amendment and not movement.day:
+            continue  # It must not hide the date of the sale that it amends.
+        # An earlier release may have booked a row's note that only looks like a day.
+        is_users_text = movement.dated_text in notes
+        days.add("" if is_users_text else movement.day)
+    return days
 
 
 def _other_sale(comparison: Comparison) -> Message | None:

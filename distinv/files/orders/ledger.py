@@ -457,4 +457,5 @@ def _movement(
         mark.import_id,
         mark.is_amendment,
         mark.day,
+        mark.dated_text,
     )

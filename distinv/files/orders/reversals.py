@@ -33,6 +33,8 @@ class Movement:
     """Whether an import sent it to change the lines of an order that was already booked."""
     day: str
     """The order's day according to the imported file, or "". See `days.day_of`."""
+    dated_text: str
+    """See `ImportMark.dated_text`."""
     deltas: Counter[Key] = Factory(Counter)
     is_parcel: bool = False
     """Whether it fulfills a reservation, which can be shipped in several parcels."""
