@@ -181,3 +181,16 @@ def test_remembered_job_stops_if_a_guessed_column_is_renamed(run, store):
     run("Teil,Qty,Warehouse\nMUG,1,north\n", "receive --remember acme --map Teil=sku")
     ran = run("Teil,Qty,Paikka\nMUG,5,N1\n", "receive --remember acme")
     assert (ran.status, mugs(store)) == (2, 100)
+
+
+def test_other_kind_does_not_change_the_roles_of_a_remembered_layout(run, store):
+    run("Teil,Qty\nCUP,1\n", "receive --remember acme --map Teil=sku")
+    run("Teil,Qty\nCUP,1\n", "adjust --remember acme --map Qty=quantity@north")
+    assert run("Teil,Qty,Farbton\nMUG,5,blau\n", "receive --remember acme").status == 0
+    assert mugs(store) == 105
+
+
+def test_dry_run_also_confirms_the_second_kind_of_a_name(run, store):
+    for kind in "receive", "set":
+        run("Code,Qty,Warehouse\nMUG,1,north\n", f"{kind} --remember acme --dry-run")
+    assert run("Code,Qty,Warehouse,Farbton\nMUG,5,north,blau\n", "set --remember acme").status == 2

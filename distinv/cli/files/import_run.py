@@ -63,20 +63,22 @@ def _import_first(
     """Import the first file of its kind under a name."""
     if options.layout:
         return _Result(_import(options, given), is_confirmed=True)
-    mappings = remembered.old_mappings()
-    may_ask = may_ask and not mappings  # A job of release 0.3 has never been prompted.
-    if remembered.other_kinds():
+    old_mappings = remembered.old_mappings()
+    mappings = old_mappings
+    is_known_name = bool(remembered.other_kinds())
+    if is_known_name:
         mappings = combined(mappings, _next_file(options, given, remembered).shared_mappings())
-    if mappings and not may_ask:
+    if old_mappings:  # A job of release 0.3 has never been prompted.
         return _Result(_import(options, combined(mappings, given)), is_confirmed=False)
-    if not (options.dry_run or may_ask or _describes_layout(given)):
+    if not (is_known_name or options.dry_run or may_ask or _describes_layout(given)):
         # The name may be mistyped, and nobody would check the guesses before they are booked.
         raise InvalidRequest(
             f"no layout is saved as {options.remember!r} for this kind; add --dry-run to check and "
             "save one"
         )
     result = _import_reviewed(options, combined(mappings, given), may_ask=may_ask)
-    if options.dry_run and not options.map and not options.status:
+    has_mappings = options.map or options.status or any(mappings.values())
+    if options.dry_run and not has_mappings:
         # With no mapping to remember, the only purpose of the run is to check and save the guesses.
         return _Result(result.report, is_confirmed=True)
     return result

@@ -141,7 +141,10 @@ class NextFile:
 
     def _options_behind(self, saved: Layout) -> dict[str, Any]:
         """Return the options that were given, or that release 0.4 may have been given."""
-        options = combined(self.shared_mappings(), saved.decisions())
+        shared = self.shared_mappings()
+        for label in saved.columns:  # Another kind explains only the columns that are new here.
+            shared.get("columns", {}).pop(label, None)
+        options = combined(shared, saved.decisions())
         if not saved.is_guess("encoding"):
             options["encoding"] = saved.encoding
         options.pop("sheet", None)
