@@ -1,0 +1,103 @@
+"""An import job that gives the right stock on release 0.3 or 0.4 gives it today too.
+
+Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+from attrs import frozen
+from nightly_jobs import OPENING, Job
+from released import RELEASES, extract
+
+import distinv
+
+SEEDS = range(*map(int, os.environ.get("DISTINV_NIGHTLY_SEEDS", "5:8").split(":")))
+UPGRADES = (
+    ("today", "today", "today", "today"),
+    ("0.3", "today", "today", "today"),
+    ("0.4", "today", "today", "today"),
+    ("0.3", "0.4", "today", "today"),
+)
+"""The version that runs each night."""
+
+
+@frozen
+class Failure:
+    version: str
+    night: int
+    is_silent: bool
+    output: str
+
+
+@pytest.fixture
+def importers(tmp_path_factory):
+    pytest.importorskip("xlsxwriter")
+    pytest.importorskip("python_calamine")
+    sources = {
+        "0.3": extract(RELEASES[3], tmp_path_factory),
+        "0.4": extract(RELEASES[4], tmp_path_factory),
+        "today": Path(distinv.__file__).parents[1],
+    }
+    with ExitStack() as stack:
+        yield {version: stack.enter_context(start(source)) for version, source in sources.items()}
+
+
+def start(source):
+    return subprocess.Popen(
+        [sys.executable, Path(__file__).with_name("any_release_importer.py")],
+        env=os.environ | {"PYTHONPATH": str(source)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+
+
+def first_failure(job, versions, importers) -> Failure | None:
+    """Run a job in a new shop, until a night stops or leaves the wrong stock."""
+    with TemporaryDirectory() as folder:
+        for number, (night, version) in enumerate(zip(job.nights, versions, strict=True)):
+            Path(folder, night.file_name).write_bytes(night.content)
+            request = {"folder": folder, "arguments": night.arguments, "opening": OPENING}
+            print(json.dumps(request), file=importers[version].stdin, flush=True)
+            result = json.loads(importers[version].stdout.readline())
+            if result["status"] or result["stock"] != night.stock:
+                return Failure(version, number, not result["status"], result["output"])
+    return None
+
+
+@pytest.mark.slow
+def test_nightly_job_that_was_right_stays_right(importers):
+    counts = Counter()
+    broken = []
+    for job in map(Job, SEEDS):
+        right_on = []
+        for release in "0.3", "0.4":
+            if first_failure(job, [release] * len(job.nights), importers) is None:
+                right_on.append(release)
+        counts.update(right_on)
+        counts["either release"] += bool(right_on)
+        for versions in UPGRADES:
+            # Release 0.3 saves too little for a job that needs a feature of 0.4.
+            is_promised = "0.3" in right_on if versions[0] == "0.3" else bool(right_on)
+            if not is_promised and versions[0] != "today":
+                continue
+            failure = first_failure(job, versions, importers)
+            if failure is None:
+                counts[" ".join(versions)] += 1
+                continue
+            # A job that was never right may stop today, but must not book the wrong stock.
+            if failure.version == "today" and (is_promised or failure.is_silent):
+                broken.append(f"{job}, right on {right_on}, run by {versions}: {failure}")
+    print(f"right, of {len(SEEDS)} jobs: {dict(counts)}")
+    assert not broken, "\n".join(broken)
+    assert counts["either release"] > len(SEEDS) // 2
