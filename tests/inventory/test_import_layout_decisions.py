@@ -170,3 +170,10 @@ def test_status_in_a_column_of_names_is_asked_about(job: Job) -> None:
     job.run("SKU,Qty,Driver\nCUP,1,Al")
     with pytest.raises(AnswerNeeded, match="cancelled"):
         job.run("SKU,Qty,Driver\nCUP,1,cancelled")
+
+
+def test_old_layout_notes_a_likelier_stock_column(job: Job) -> None:
+    roles = {"SKU": "sku", "Received": "on_hand", "Closing balance": "ignore"}
+    job.layout = Layout(kind="set", format="csv", columns=roles)
+    report = job.run("SKU,Received,Closing balance\nCUP,5,80", "set")
+    assert any("Closing balance" in note for note in report.notes)

@@ -24,6 +24,7 @@ from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.statuses import meaning_of
 from distinv.files.suggesting.summaries import ColumnSummary
+from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
@@ -37,12 +38,11 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
     """Return a copy of the columns in which the layout's guesses are open to doubt again.
 
     A column that is ignored by a guess is `unused`, and a guessed role is not `mapped`.
-    `with_unknown` adds the ignored columns of unknown origin, unless their headings are harmless.
+    `with_unknown` also reopens entries of unknown origin: the choice of the quantity, and the
+    ignored columns whose headings are not harmless.
     """
     system = system_of(columns.headings) if layout.grouped else None
-    accounted_for = {heading_of(label) for rule in layout.skip for label in rule.headings}
-    if system is not None:
-        accounted_for.update(*system.columns.values())
+    accounted_for = _accounted_for(layout, system)
     listed = positions_of(layout.columns, columns.headings)
     nameless = {
         position for position, heading in enumerate(columns.headings) if not heading.strip()
@@ -55,14 +55,23 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
         if layout.is_guess(entry):
             is_open = role in (IGNORE, "lot")  # A `Bin` may turn out to hold locations.
         else:
-            mapped.add(role.partition("@")[0])
-            is_unknown = role == IGNORE and not layout.is_decision(entry)
-            is_open = with_unknown and is_unknown and topic_of(label) not in ("other", "money")
+            is_doubted = with_unknown and not layout.is_decision(entry)
+            is_open = is_doubted and role == IGNORE and topic_of(label) not in ("other", "money")
+            if not is_doubted or role != columns.wanted.amount:
+                mapped.add(role.partition("@")[0])
         if is_open and heading_of(label) not in accounted_for:
             unused.append(position)
     return evolve(
         columns, cells=dict(columns.cells), unused=sorted(unused), mapped=mapped, system=system
     )
+
+
+def _accounted_for(layout: Layout, system: System | None) -> set[str]:
+    """Return the normalized headings that a skip rule or the shop system already deals with."""
+    headings = {heading_of(label) for rule in layout.skip for label in rule.headings}
+    if system is not None:
+        headings.update(*system.columns.values())
+    return headings
 
 
 class IgnoredColumns:
@@ -85,7 +94,9 @@ class IgnoredColumns:
             if self._must_ask(question):
                 questions.append(question)
                 continue
-            note = Message("{doubt}, but the layout ignores it", doubt=question.text)
+            note: str = Message("{doubt}, but the layout ignores it", doubt=question.text)
+            if question.kind == "competing_columns":
+                note = question.text  # This names two columns, of which the layout reads one.
             if note not in table.notes:
                 table.notes.append(note)
         return questions
