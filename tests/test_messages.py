@@ -16,7 +16,14 @@ from distinv import (
     OutcomeUnknown,
     UnknownItem,
 )
-from distinv._util.messages import Message, join_messages, text_of, translate, with_paths
+from distinv._util.messages import (
+    FINISH_ADVICE,
+    Message,
+    join_messages,
+    text_of,
+    translate,
+    with_paths,
+)
 from distinv.cli.problems import describe
 from distinv.client.attempts import still_unknown
 from distinv.inventory.protocol.rejections import Reason, error_of
@@ -54,6 +61,7 @@ def test_with_paths_changes_no_other_value():
         (error_of(Reason.NOTHING_STAYS_OPEN), "Use `distinv release`"),
         (error_of(Reason.NOT_A_SALE, 7), "--no-restock"),
         (error_of(Reason.COUNT_OUTDATED, 2, "A", "main", 1), "`distinv count remove`"),
+        (OutcomeUnknown(FINISH_ADVICE, idempotency_key="k"), "call `distinv resolve k`"),
         (UnknownItem(), "`distinv items put`"),
         (still_unknown("a  {b}", NoLeader()), "`distinv resolve 'a  {b}'`"),
     ],

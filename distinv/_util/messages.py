@@ -37,6 +37,8 @@ RESOLVE_ADVICE = Message(
     "Send it again with the same key, or use `resolve(error.idempotency_key)`."
 )
 """A part of `OutcomeUnknown` that the command line and HTTP put in their own terms."""
+FINISH_ADVICE = Message("call `resolve(error.idempotency_key)` to finish it and learn the outcome")
+"""The same for an order that spans several partitions."""
 
 
 def escaped(text: str) -> str:

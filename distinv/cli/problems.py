@@ -5,7 +5,14 @@ from __future__ import annotations
 from shlex import quote
 from typing import Any
 
-from distinv._util.messages import RESOLVE_ADVICE, default_text, escaped, text_of, translate
+from distinv._util.messages import (
+    FINISH_ADVICE,
+    RESOLVE_ADVICE,
+    default_text,
+    escaped,
+    text_of,
+    translate,
+)
 from distinv.api.json_values import plain_error
 from distinv.errors import (
     CountBelowCommitted,
@@ -116,6 +123,7 @@ def _own_templates(error: DistinvError) -> dict[str, str]:
             f"The command may have been applied. Use {command} to find out."
         )
         templates[RESOLVE_ADVICE.template] = f"Send it again with the same key, or use {command}."
+        templates[FINISH_ADVICE.template] = f"call {command} to finish it and learn the outcome"
     return templates
 
 

@@ -20,6 +20,7 @@ from secrets import token_hex
 import anyio
 from msgspec.structs import replace
 
+from distinv._util.messages import FINISH_ADVICE, Message
 from distinv.api.calls import Call
 from distinv.api.values import last_reservation
 from distinv.errors import (
@@ -278,10 +279,11 @@ class Order:
 
     def _unknown(self, attempt: Attempt, text: str) -> OutcomeUnknown:
         if self._key is None:
-            advice = "call `resolve(error.idempotency_key)` to finish it and learn the outcome"
+            advice: str = FINISH_ADVICE
         else:  # Given an explicit key, `resolve` finds only sold attempts.
             advice = "send it again with the same idempotency key to finish it"
-        return OutcomeUnknown(f"{text}; {advice}", idempotency_key=self._key or attempt.reference)
+        message = Message("{text}; {advice}", text=text, advice=advice)
+        return OutcomeUnknown(message, idempotency_key=self._key or attempt.reference)
 
 
 @contextmanager

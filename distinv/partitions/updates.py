@@ -17,6 +17,7 @@ from functools import partial
 from hashlib import blake2b
 from secrets import token_hex
 
+from distinv._util.messages import Message, text_of
 from distinv.errors import DistinvError, IdempotencyKeyReused, InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import Across
@@ -82,8 +83,8 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
         may_be_applied = any(isinstance(failure, OutcomeUnknown) for failure in errors.values())
         if not applied and not may_be_applied:
             raise error  # No partition has changed, so the error is true for the whole command.
-        cause = "no response" if isinstance(error, OutcomeUnknown) else error
-        raise incomplete(key, applied, f" Cause: {cause}") from error
+        cause = "no response" if isinstance(error, OutcomeUnknown) else text_of(error)
+        raise incomplete(key, applied, cause) from error
     return merged(done.values()), key
 
 
@@ -139,7 +140,7 @@ async def _applied_before(requests: Requests, numbers: list[int], key: str) -> l
         _, errors = await try_each(without_share, fetch_uses)
     if errors and (whole or shares):  # Unavailable would imply that nothing was applied.
         error = combine_errors(errors.values())
-        raise incomplete(key, whole | shares, f" Cause: {error}") from error
+        raise incomplete(key, whole | shares, text_of(error)) from error
     raise_first(errors)
     if whole:  # A finished call has left exactly these keys if it used the same partitions.
         has_same_partitions = list(whole) == [last] and sorted(shares) == others
@@ -154,8 +155,12 @@ async def _applied_before(requests: Requests, numbers: list[int], key: str) -> l
 def incomplete(key: str, applied: Iterable[int], cause: str = "") -> OutcomeUnknown:
     """Return the error for a command that is known to be applied only in these partitions."""
     listed = ", ".join(map(str, sorted(applied))) or "none"
-    return OutcomeUnknown(
+    text = Message(
         "the command may have been applied in only some of its partitions (confirmed: "
-        f"{listed}). Send it again with the idempotency key {key!r} to complete it.{cause}",
-        idempotency_key=key,
+        "{listed}). Send it again with the idempotency key {key!r} to complete it.",
+        listed=listed,
+        key=key,
     )
+    if cause:
+        text = Message("{text} Cause: {cause}", text=text, cause=cause)
+    return OutcomeUnknown(text, idempotency_key=key)

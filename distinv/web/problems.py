@@ -9,7 +9,14 @@ from urllib.parse import quote
 
 from starlette.responses import JSONResponse
 
-from distinv._util.messages import RESOLVE_ADVICE, default_text, set_text, text_of, translate
+from distinv._util.messages import (
+    FINISH_ADVICE,
+    RESOLVE_ADVICE,
+    default_text,
+    set_text,
+    text_of,
+    translate,
+)
 from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion, UnknownItem, UnknownLocation
 from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 from distinv.inventory.protocol.rejections import Reason
@@ -30,6 +37,7 @@ _OWN_TEMPLATES = {
     default_text(OutcomeUnknown): (
         "The command may have been applied. Use the `outcome` link to find out."
     ),
+    FINISH_ADVICE.template: "call the `outcome` link to finish it and learn the outcome",
     RESOLVE_ADVICE.template: "Send it again with the same key, or use the `outcome` link.",
 }
 """Replacements for the library's templates whose advice is different over HTTP."""

@@ -33,7 +33,8 @@ _TAKES_NO_TEXT = re.compile(
 _NEVER_ON_THE_PAGE = re.compile(
     "|".join(
         [
-            r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",  # Ledger notes.
+            # The importer's keys, and its notes in the ledger.
+            r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
             r"column | \(negative\)| - at `\$\.",  # The syntax of layouts, and of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
