@@ -189,12 +189,12 @@ class AsyncInventory(AsyncMethods):
         from distinv.files import import_export
         from distinv.files.booking.importing import RunOptions
         from distinv.files.plain_texts import with_plain_texts
-        from distinv.files.reading import table  # `files` is loaded on first use.
+        from distinv.files.reading.options import ReadingOptions  # `files` is loaded on first use.
 
         importing = import_export.import_file(
             self._backend,
             Path(path),
-            table.ReadingOptions(
+            ReadingOptions(
                 format=format,
                 columns=columns,
                 encoding=encoding,

@@ -120,10 +120,11 @@ def test_layout_has_the_words_of_its_file(shop: Shop, case: tuple[str, str, list
     assert shop.sold() == sold
 
 
-def test_layout_has_the_usual_words_and_asks_about_others(shop: Shop) -> None:
+def test_layout_reads_known_words_and_asks_about_others(shop: Shop) -> None:
     layout = shop.load(STATUS, "1,A,2,paid").layout
     assert counts(shop.load(STATUS, "1,A,2,wc-cancelled", layout=layout)) == (1, 0, 0)
-    assert shop.load(STATUS, "2,A,1,betald", layout=layout).questions[0].subject == "betald"
+    assert counts(shop.load(STATUS, "2,A,1,betald", layout=layout)) == (1, 0, 0)
+    assert shop.load(STATUS, "3,A,1,parked", layout=layout).questions[0].subject == "parked"
 
 
 def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
