@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -135,3 +136,14 @@ def test_unquoted_day_in_a_released_imports_note_is_replayed(shop: Shop) -> None
     shop.ship({"A": 5}, reference="7", note=f"{note}; import old", idempotency_key=order_key("7"))
     report = load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-01,{note}")
     assert counts(report) == (0, 1, 0)
+
+
+def test_undo_finds_an_order_that_a_count_has_partly_absorbed(shop: Shop) -> None:
+    """The command's first effect is then the count's correction, which has no note."""
+    shop.now.now_us += 3_600 * 10**6
+    sold_at = datetime.fromtimestamp(shop.now.now_us // 10**6 - 1_800, UTC).isoformat()
+    shop.set_on_hand("A", 95, force=True, reason="count")
+    report = shop.load(f"{PLAIN},occurred_at", f"7,A,5,{sold_at} 7,B,5,{sold_at}")
+    assert (counts(report), shop.sold()) == ((2, 0, 0), [5, 5, 0])
+    shop.undo_import(report.import_id)
+    assert shop.sold() == [5, 0, 0]
