@@ -30,11 +30,11 @@ def run(store, distinv, tmp_path, monkeypatch):
     monkeypatch.setattr(import_run, "with_client", lambda options, work: work(store))
     monkeypatch.setattr(confirming, "_wait_for_person", lambda: print("TIME LIMIT"))
 
-    def run(text, options, *typed):
+    def run(text, options, *typed, encoding="utf-8"):
         monkeypatch.setattr(import_run, "_is_attended", lambda options: bool(typed))
         monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
         file = tmp_path / "file.csv"
-        file.write_text(text)
+        file.write_text(text, encoding)
         return distinv("import", str(file), "--cluster", "shop", "--kind", *options.split())
 
     return run
@@ -194,3 +194,9 @@ def test_dry_run_also_confirms_the_second_kind_of_a_name(run, store):
     for kind in "receive", "set":
         run("Code,Qty,Warehouse\nMUG,1,north\n", f"{kind} --remember acme --dry-run")
     assert run("Code,Qty,Warehouse,Farbton\nMUG,5,north,blau\n", "set --remember acme").status == 2
+
+
+def test_remembered_job_survives_new_headings_in_a_new_encoding(run, store):
+    run("Teil,Menge,Name\nCUP,1,Größe\n", "receive --remember acme --map Teil=sku --encoding utf-8")
+    ran = run("Teil,Anzahl,Name\nMUG,5,Größe\n", "receive --remember acme", encoding="cp1252")
+    assert (ran.status, mugs(store)) == (0, 105)

@@ -17,6 +17,7 @@ import msgspec
 from attrs import evolve, frozen
 
 from distinv.errors import InvalidRequest
+from distinv.files.parsing.encodings import is_valid
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import asking
 from distinv.files.reading.cell_formats import folded
@@ -145,7 +146,10 @@ class NextFile:
         for label in saved.columns:  # Another kind explains only the columns that are new here.
             shared.get("columns", {}).pop(label, None)
         options = combined(shared, saved.decisions())
-        if not saved.is_guess("encoding"):
+        options.pop("encoding", None)
+        # A change to or from UTF-8 is evident in the file, and outweighs the saved encoding.
+        needs_code_page = saved.encoding != "utf-8" and not is_valid(self.path, "utf-8")
+        if needs_code_page and not saved.is_guess("encoding"):
             options["encoding"] = saved.encoding
         options.pop("sheet", None)
         if saved.sheet and saved.format == "xlsx" and not saved.is_guess("sheet"):
