@@ -77,6 +77,8 @@ PRICED = "SKU\tQty\tPrice\nRICE\t{} kg\t{}".format
         ('{"sku":"CUP","qty":1,"pack size":1}', {}, '{"sku":"CUP","qty":1,"pack size":6}'),
         ("SKU,Qty,\nCUP,1,", {}, "SKU,Qty,\nCUP,1,north"),
         ("SKU,Qty,Where\nCUP,1,main", {}, "SKU,Qty,Where\nCUP,1,north"),
+        ("SKU,Qty,Ziel\nCUP,1,hq", {}, "SKU,Qty,Ziel\nCUP,1,north"),
+        ("SKU,Qty,City\nCUP,1,Leeds", {}, "SKU,Qty,City\nCUP,1,north\nCUP,2,south"),
         (CUPS, {}, f"Store: south\n{CUPS}"),
         (CUPS, AT_NORTH, f"Store: main\n{CUPS}"),
         (f"north\n{CUPS}", AT_NORTH, f"North Ltd\nList for south\n{CUPS}"),
@@ -109,6 +111,7 @@ def test_contradiction_is_asked_about_once(
         (CUPS, {}, "SKU,Qty,Price,Description\nCUP,1,4.50,Blue cup"),
         (CUPS, AT_NORTH, f"Delivery from south\n{CUPS}"),
         (f"north\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"north\n{CUPS}"),
+        ("SKU,Qty,City\nCUP,1,Leeds", {}, "SKU,Qty,City\nCUP,1,north\nCUP,2,York"),
         (["north"], {}, ["south"]),
         (["List 1", "List 2"], {"sheet": "List 1"}, ["List 1", "List 2", "List 3"]),
         (["2025", "2026"], {"sheet": "2026"}, ["2025", "2026"]),
@@ -167,9 +170,9 @@ def test_guessed_encoding_does_not_garble_a_later_sku(job: Job) -> None:
 
 
 def test_status_in_a_column_of_names_is_asked_about(job: Job) -> None:
-    job.run("SKU,Qty,Driver\nCUP,1,Al")
+    job.run("SKU,Qty,Info\nCUP,1,Al")
     with pytest.raises(AnswerNeeded, match="cancelled"):
-        job.run("SKU,Qty,Driver\nCUP,1,cancelled")
+        job.run("SKU,Qty,Info\nCUP,1,cancelled")
 
 
 def test_old_layout_notes_a_likelier_stock_column(job: Job) -> None:

@@ -89,7 +89,7 @@ def test_bad_edit_is_explained(shop: Shop, old: str, new: str, message: str) -> 
 @pytest.mark.parametrize(
     ("data", "added"),
     [
-        ("Driver;QTY;Code\nBo;2,00;CUP\n", 2),
+        ("Driver;QTY;Code\ncancelled;2,00;CUP\n", 2),
         ("Tuesday\n\nCode,Qty\nCUP,2\n", 2),
         ("Code,Qty,Driver,problem\nCUP,2,north,\n", 2),
         ("Code,Qty,Driver\nCUP,2,Ян\n".encode("cp1251"), 2),

@@ -108,14 +108,15 @@ class IgnoredColumns:
         # A question between two columns has their role as its subject, and offers the unread first.
         heading = next(iter(offered)) if question.kind == "competing_columns" else question.subject
         label = _label_in(layout, heading)
+        column = self._evidence.summary(heading)
         if label is not None and layout.is_guess(f"columns.{label}"):
-            is_coincidence = label in layout.free_text and offered.get(heading) == "location"
-            return not is_coincidence
+            if column and label in layout.free_text and offered.get(heading) == "location":
+                return not _names_location_by_chance(column)
+            return True
         if self._table.has_handwritten_layout:
             return False
         if label is None:  # Layouts without origins do not list an answer about a nameless column.
             return any(entry.startswith("columns.") for entry in layout.guessed)
-        column = self._evidence.summary(heading)
         return column is not None and _reverses_lines(column, layout.kind)
 
 
@@ -127,6 +128,17 @@ def _doubting_reader(reader: RowReader) -> RowReader:
 def _label_in(layout: Layout, heading: str) -> str | None:
     """Return the layout's spelling of a file's heading, or None if the layout lacks it."""
     return next(iter(positions_of(layout.columns, [heading])), None)
+
+
+def _names_location_by_chance(column: ColumnSummary) -> bool:
+    """Return whether a column that held other words before is like a customer's `City`.
+
+    Under an unknown heading, those words may have been another name for the default location.
+    """
+    if not column.has_few_values:
+        return True
+    has_only_locations = column.rows > 1 and column.locations.issuperset(column.words)
+    return column.is_descriptive and not has_only_locations
 
 
 def _reverses_lines(column: ColumnSummary, kind: str) -> bool:

@@ -100,7 +100,7 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
         clerk operator rep salesperson seller mitarbeiter verkaufer bearbeiter benutzer by counter
         land_ pays pais paese stadt ville ciudad plz image bild url handle rating rank active aktiv
         actif activo attivo enabled publish visib featured instock outofstock vorratig enstock
-        discontinued shelf bin aisle rack zone area regal fach gang note comment remark""",
+        discontinued shelf bin aisle rack zone area regal fach gang note comment remark driver""",
     ),
     ("money", "amount total value sum summe gesamt wert net netto gross brutto rate_"),
     (
