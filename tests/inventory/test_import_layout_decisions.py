@@ -180,3 +180,15 @@ def test_old_layout_notes_a_likelier_stock_column(job: Job) -> None:
     job.layout = Layout(kind="set", format="csv", columns=roles)
     report = job.run("SKU,Received,Closing balance\nCUP,5,80", "set")
     assert any("Closing balance" in note for note in report.notes)
+
+
+@pytest.mark.parametrize(("first", "is_old"), [("Sale", False), ("IN", False), ("IN", True)])
+def test_mixed_signs_are_asked_about_once(job: Job, first: str, is_old: bool) -> None:
+    job.run(f"SKU,Qty,Direction\nCUP,1,{first}", "adjust")
+    if is_old:
+        job.forget_origins()
+    mixed = "SKU,Qty,Direction\nCUP,-3,Sale\nCUP,2,Sale"
+    with pytest.raises(AnswerNeeded, match="negative") as asked:
+        job.run(mixed, "adjust")
+    job.run(mixed, "adjust", **asked.value.questions[0].answers[0].options)
+    job.run(mixed, "adjust")

@@ -72,8 +72,8 @@ class Corrections:
         """The roles that have a word in some row. An entirely empty column raises no question."""
         self._has_signs = False
         """Whether the file itself has a negative quantity."""
-        self._has_negated = False
-        """Whether a direction has made a positive quantity negative."""
+        self._negating_words: set[str] = set()
+        """The directions of the lines whose positive quantities were made negative."""
         self._product_name = ""
         self._order_locations: dict[str, Any] = {}
 
@@ -157,7 +157,7 @@ class Corrections:
             meanings.append(self._direction(direction_cell, is_signed=is_signed))
         if "out" in meanings and not is_signed:
             values[self._amount] = _negated(values[self._amount])
-            self._has_negated = True
+            self._negating_words.add(_word(direction_cell))
         return _SKIPPED if "skip" in meanings else ""
 
     def _direction(self, cell: object, *, is_signed: bool) -> str | None:
@@ -216,15 +216,22 @@ class Corrections:
             self._unknown[role, word] = None
         return None
 
-    def questions(self, heading_for: Callable[[str], str], mapped: Set[str]) -> list[Question]:
-        """Ask about the unknown words. `mapped` holds the roles that the user chose."""
+    def questions(
+        self, heading_for: Callable[[str], str], mapped: Set[str], is_guess: Callable[[str], bool]
+    ) -> list[Question]:
+        """Ask about mixed signs and unknown words.
+
+        `mapped` holds the roles that the user or a layout gave. `is_guess` tells whether a word is
+        read as a direction without anybody having said so.
+        """
         questions = []
-        if self._has_signs and "direction" in self._filled and "direction" not in mapped:
+        has_signs_and_words = self._has_signs and "direction" in self._filled
+        if has_signs_and_words and any(map(is_guess, self._negating_words)):
+            questions.append(_ask_about_mixed_signs(heading_for("direction")))
+        if has_signs_and_words and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
             self.directions = _for_signed_file(self.directions)
-            if self._has_negated:
-                questions.append(_ask_about_mixed_signs(heading_for("direction")))
         for role, word in sorted(self._unknown):
             if role in self._filled:
                 label = word.partition(": ")[0] if role == "status" else heading_for(role)

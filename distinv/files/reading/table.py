@@ -190,7 +190,9 @@ class Table:
             self._watch(row, parts, reader, cells)
         if row is None:
             self.notes.append(Message("the file has no rows"))
-        questions = corrections.questions(self.heading_for, self.columns.mapped)
+        questions = corrections.questions(
+            self.heading_for, self.columns.mapped, self._is_guessed_direction
+        )
         self.words |= {word: meaning for word, meaning in corrections.directions.items() if meaning}
         self._finish(questions)
 
@@ -235,6 +237,10 @@ class Table:
     def _direction_of(self, word: str) -> str | None:
         """Return the direction of a word that the layout lacks, if it is evident."""
         return {"+": "in", "in": "in", "-": "out", "out": "out"}.get(word.strip())
+
+    def _is_guessed_direction(self, word: str) -> bool:
+        """Return whether only a guess lets this word turn a sign. A layout tells words apart."""
+        return "direction" not in self.columns.mapped
 
     def _watch(
         self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]

@@ -47,6 +47,18 @@ class CheckedTable(Table):
             return known
         return super()._direction_of(word)
 
+    def _is_guessed_direction(self, word: str) -> bool:
+        """Return False if a person has decided the word or its column, or may have done so."""
+        layout = self.layout
+        column = f"columns.{self.heading_for('direction')}"
+        if layout.is_decision(column):
+            return False
+        for saved in layout.statuses:
+            if saved.strip().casefold() == word.casefold():
+                return layout.is_guess(f"statuses.{saved}")
+        # A layout of unknown origin may rely on `out` and `-`, which it never had to list.
+        return layout.is_guess(column) or super()._direction_of(word) is None
+
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
         self._ignored = IgnoredColumns(self)
