@@ -192,3 +192,13 @@ def test_mixed_signs_are_asked_about_once(job: Job, first: str, is_old: bool) ->
         job.run(mixed, "adjust")
     job.run(mixed, "adjust", **asked.value.questions[0].answers[0].options)
     job.run(mixed, "adjust")
+
+
+@pytest.mark.parametrize("heading", ["Item", "Ident"])
+def test_line_numbers_are_asked_about_once(job: Job, heading: str) -> None:
+    job.run("Item,Ident,Qty\n", "set")
+    numbered = "Item,Ident,Qty\n1,AB-1,3\n2,AB-2,4\n3,AB-3,9"
+    with pytest.raises(AnswerNeeded, match="numbers the lines"):
+        job.run(numbered, "set")
+    job.run(numbered, "set", columns={heading: "sku"})
+    job.run(numbered, "set")

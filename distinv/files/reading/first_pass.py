@@ -286,7 +286,7 @@ class FirstPass:
         table = self.table
         is_placed = table.heading_for("location") or table.columns.by_location
         roles = ("variant",) if is_placed else ("location", "variant")
-        ignored = [label for label, role in table.unconfirmed.items() if role == IGNORE]
+        ignored = [label for label, role in table.guessed_roles.items() if role == IGNORE]
         answers = [answer(Message("add up such lines"), repeated_lines="add")]
         for label in ignored[:3]:
             for role in roles:

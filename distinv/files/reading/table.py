@@ -147,6 +147,15 @@ class Table:
         roles = {label: role for label, role in self.layout.columns.items() if role != IGNORE}
         return roles if self.layout.heading_row else {role: role for role in roles.values()}
 
+    @property
+    def guessed_roles(self) -> dict[str, str]:
+        """The roles that were guessed for this file, or for the one that its layout came from."""
+        roles = dict(self.unconfirmed)
+        for label, role in self.layout.columns.items():
+            if self.layout.is_guess(f"columns.{label}") and heading_of(label) != heading_of(role):
+                roles[label] = role
+        return roles
+
     def cell_rows(self) -> Iterator[CellRow]:
         """Yield the raw rows, with their cells aligned to `headings`."""
         for row in self.source(self.heading_line, len(self.headings)):
