@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 from attrs import evolve
 
-from distinv import AnswerNeeded, ImportReport, InventoryStore, Layout
+from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
 
 File = str | bytes | list[str]
@@ -202,3 +203,14 @@ def test_line_numbers_are_asked_about_once(job: Job, heading: str) -> None:
         job.run(numbered, "set")
     job.run(numbered, "set", columns={heading: "sku"})
     job.run(numbered, "set")
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("heading", ["Code", "Code;"])
+def test_layout_of_scans_makes_no_sku_of_two_cells(job: Job, heading: str, is_old: bool) -> None:
+    job.run("Code\nCUP\nCUP", "set")
+    if is_old:
+        job.forget_origins()
+    job.path.write_text(f"{heading}\nBOLT;30\nNUT;4\n")
+    with suppress(InvalidRequest):
+        assert job.store.import_file(job.path, kind="set", layout=job.layout).applied == 0

@@ -11,10 +11,11 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import ignore, labels_of, positions_of
+from distinv.files.reading.columns import Columns, ignore, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.columns import system_of
+from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches
 from distinv.files.suggesting.topics import PRICE, names_lot, topic_of
 from distinv.files.words import heading_of
@@ -51,7 +52,9 @@ def find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
                 return name
             headings = headings_in(row)
             score = len(positions_of(layout.columns, headings))
-            candidates.append(_Candidate(name, row.line, headings, score))
+            candidate = _Candidate(name, row.line, headings, score)
+            if not _has_wrong_separator(candidate, table, sources):
+                candidates.append(candidate)
     if not candidates:
         _take_headings_from_layout(table)
         return ""
@@ -64,6 +67,17 @@ def find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
     table.columns.headings = best.headings
     _compare_columns(table)
     return best.source
+
+
+def _has_wrong_separator(candidate: _Candidate, table: Table, sources: Mapping[str, Rows]) -> bool:
+    """Return whether a layout for bare codes would read a line such as `BOLT;30` as one code."""
+    layout = table.layout
+    if not layout.scans or not candidate.score or layout.is_decision("separator"):
+        return False
+    columns = Columns(candidate.headings, table.wanted).choose(layout.columns)
+    source = sources[candidate.source]
+    trial = evolve(table, source=source, columns=columns, heading_line=candidate.line)
+    return is_unsplit(trial, sources)
 
 
 def _take_headings_from_layout(table: Table) -> None:

@@ -162,7 +162,8 @@ def _assign_roles(table: Table) -> None:
         columns.mapped.discard("sku")  # The existing items may point to another column.
     if table.heading_line:
         trial = _trial_table(table)
-        if table.layout.is_guess("scans"):
+        is_chosen = table.layout.is_decision("scans") or table.has_handwritten_layout
+        if table.has_scans and not is_chosen:
             _check_scans(trial)
         if table.options.guess:
             _adopt_roles_by_values(table, trial)

@@ -75,7 +75,7 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
                 errors_by_width.setdefault(_width(row), _with_line_number(error, row.line))
                 continue
             table = evolve(blank, source=source, columns=columns, heading_line=row.line)
-            if not _is_unsplit(table, sources):
+            if not is_unsplit(table, sources):
                 candidates.append(_Candidate(name, table))
     best = _with_most_roles(candidates) or _as_scans(candidates)
     if best is None:
@@ -89,7 +89,7 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
     return best
 
 
-def _is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:
+def is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:
     """Return whether a lone SKU column is really several columns with another separator.
 
     Headings are matched without their punctuation, so `Code;` passes for `Code` at any separator,
