@@ -36,6 +36,9 @@ def check_location(table: Table, sheet: str, earlier: str) -> None:
     if earlier and not table.columns.by_location:
         _confirm_earlier(table, earlier, mentions)
         booked = earlier
+    if any(mention.is_explicit and booked in mention.names for mention in mentions):
+        # `Store: north` outweighs a supplier such as `South Coast Ltd` in another title.
+        mentions = [mention for mention in mentions if mention.is_explicit]
     for mention in mentions:
         name = mention.likeliest_first[0]
         if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
@@ -79,13 +82,15 @@ def _must_ask(mention: Mention, booked: str, table: Table) -> bool:
     is_default = not table.location and not table.columns.by_location
     if knows_answers and is_default:
         return True  # An import without a layout asks too.
-    if layout.titles:
-        return True  # These files name a location, and now it is another.
+    may_locate = mention.is_explicit or table.kind == "set"
+    follows_titles = any(name == chosen for name, chosen in layout.titles.items())
+    if follows_titles or (layout.titles and may_locate):
+        return True  # These files name their location, and now it is another.
     if not knows_answers and booked == MAIN and not is_default:
         return False  # `on_hand@main` has no other use than to answer this question.
     if mention.likeliest_first[0] not in table.locations or booked in mention.names:
         return False
-    return mention.is_explicit or table.kind == "set"
+    return may_locate
 
 
 def _ask_about(mention: Mention, booked: str, table: Table) -> Question:
