@@ -137,6 +137,9 @@ def test_right_job_continues(
     [
         ("adjust", "SKU,Qty,Type\nCUP,1,IN", "SKU,Qty,Type\nCUP,1,OUT"),
         ("orders", "Order,SKU,Qty,Type\n1,CUP,1,Sale", "Order,SKU,Qty,Type\n2,CUP,1,Return"),
+        ("adjust", "SKU,Qty,Flow\nCUP,1,IN", "SKU,Qty,Flow\nCUP,1,OUT\nCUP,2,IN\nCUP,3,XFER"),
+        ("receive", "SKU,Qty,Type\nCUP,1,IN", "SKU,Qty,Type\nCUP,1,OUT\nCUP,2,IN"),
+        ("orders", "Order,SKU,Qty,What\n", "Order,SKU,Qty,What\n1,CUP,2,Sale\n2,CUP,1,Return"),
         ("receive", ["Week 1"], ["Week 2", "Week 1"]),
         ("receive", ["March"], ["March", "April"]),
         ("receive", CUPS, f"Store: south\n{CUPS}"),

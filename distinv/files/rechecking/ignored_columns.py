@@ -144,15 +144,22 @@ def _names_location_by_chance(column: ColumnSummary) -> bool:
 def _reverses_lines(column: ColumnSummary, kind: str) -> bool:
     """Return whether a column such as `Type` alone marks some lines as `OUT` or `Return`.
 
-    Ignoring it would book those lines with the wrong sign, which nobody can have meant.
+    Ignoring it would book those lines with the wrong sign, which nobody can have meant. Where the
+    heading or the other words leave a doubt, the column must also hold the opposite word.
     """
-    if column.topic != "kind" or not _SIGN_ROLES.isdisjoint(column.columns.cells):
+    if column.topic not in ("kind", "") or not _SIGN_ROLES.isdisjoint(column.columns.cells):
         return False
     if any(-1 in signs for signs in column.signs_by_value.values()):
         return False  # The quantities carry their own signs.
-    if kind == "adjust":
-        directions = set(map(direction_of, column.words))
-        return "out" in directions and None not in directions
-    return kind == "orders" and any(
-        meaning_of(word) in ("return", "refund") for word in column.words
-    )
+    is_type = column.topic == "kind"
+    if kind == "orders":
+        meanings = set(map(meaning_of, column.words))
+        has_returns = not meanings.isdisjoint(("return", "refund"))
+        has_sales = "out" in map(direction_of, column.words)
+        return has_returns and (is_type or has_sales)
+    if kind not in ("adjust", "receive"):
+        return False
+    directions = set(map(direction_of, column.words))
+    if directions >= {"in", "out"}:
+        return True
+    return kind == "adjust" and is_type and directions == {"out"}
