@@ -115,6 +115,7 @@ def test_contradiction_is_asked_about_once(
         ("SKU,Qty,City\nCUP,1,Leeds", {}, "SKU,Qty,City\nCUP,1,north\nCUP,2,York"),
         (f"From south\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"From north\n{CUPS}"),
         (f"Store: north\n{CUPS}", AT_NORTH, f"Store: north\nSouth Coast Ltd\n{CUPS}"),
+        (CUPS, {}, "SKU,Qty\nNo records found"),
         (["north"], {}, ["south"]),
         (["List 1", "List 2"], {"sheet": "List 1"}, ["List 1", "List 2", "List 3"]),
         (["2025", "2026"], {"sheet": "2026"}, ["2025", "2026"]),

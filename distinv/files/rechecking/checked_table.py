@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 from functools import lru_cache
+from itertools import islice
 from typing import Any
 
 from attrs import define, evolve, field
@@ -87,11 +88,22 @@ class CheckedTable(Table):
     def _finish(self, questions: Sequence[Question]) -> None:
         """Raise AnswerNeeded for the doubts that are left after the last row."""
         super()._finish([*self._ignored.questions(), *questions])
-        if not self._has_skipped:  # A layout may be meant to skip all the lines of some files.
+        # A layout may be meant to skip all the lines of some files.
+        if not self._has_skipped and not self._has_only_a_remark():
             self._usable_rows.check(self._columns_of_file)
         if self._usable_rows.has_rows:
             self._check_sections()
         self._doubt_guessed_unit()
+
+    def _has_only_a_remark(self) -> bool:
+        """Return whether the only row is like `No records found`, the export of a quiet day."""
+        if self.is_json or self.wanted.subject == "stock":  # A stock list has no quiet days.
+            return False
+        rows = list(islice(self.cell_rows(), 2))
+        if len(rows) != 1:
+            return False
+        first_cell, *other_cells = rows[0].cells
+        return len(str(first_cell).split()) > 1 and not any(other_cells)
 
     def _columns_of_file(self) -> Columns:
         """Return the roles of all headings or JSON keys, with the ignored ones free to offer."""
