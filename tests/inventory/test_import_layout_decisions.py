@@ -220,3 +220,9 @@ def test_layout_of_scans_makes_no_sku_of_two_cells(job: Job, heading: str, is_ol
     job.path.write_text(f"{heading}\nBOLT;30\nNUT;4\n")
     with suppress(InvalidRequest):
         assert job.store.import_file(job.path, kind="set", layout=job.layout).applied == 0
+
+
+def test_word_in_every_order_is_not_taken_for_free_text(job: Job) -> None:
+    job.run("Order,SKU,Qty,Ziel\n1,CUP,1,hq\n2,CUP,1,hq", "orders")
+    with pytest.raises(AnswerNeeded, match="north"):
+        job.run("Order,SKU,Qty,Ziel\n3,CUP,1,hq\n4,CUP,1,north", "orders")

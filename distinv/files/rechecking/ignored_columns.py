@@ -16,6 +16,7 @@ from typing import Any
 from attrs import evolve
 
 from distinv._util.messages import Message
+from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import READERS_MAX, Table
@@ -111,7 +112,7 @@ class IgnoredColumns:
         column = self._evidence.summary(heading)
         if label is not None and layout.is_guess(f"columns.{label}"):
             if column and label in layout.free_text and offered.get(heading) == "location":
-                return not _names_location_by_chance(column)
+                return not _names_location_by_chance(column, self._table)
             return True
         if self._table.has_handwritten_layout:
             return False
@@ -130,15 +131,18 @@ def _label_in(layout: Layout, heading: str) -> str | None:
     return next(iter(positions_of(layout.columns, [heading])), None)
 
 
-def _names_location_by_chance(column: ColumnSummary) -> bool:
+def _names_location_by_chance(column: ColumnSummary, table: Table) -> bool:
     """Return whether a column that held other words before is like a customer's `City`.
 
     Under an unknown heading, those words may have been another name for the default location.
     """
     if not column.has_few_values:
         return True
-    has_only_locations = column.rows > 1 and column.locations.issuperset(column.words)
-    return column.is_descriptive and not has_only_locations
+    locations = set(map(folded, table.locations))
+    if locations.issuperset(map(folded, column.words)):
+        return column.is_descriptive and column.rows == 1
+    # Orders describe their customers under all sorts of headings.
+    return column.is_descriptive or table.kind == "orders"
 
 
 def _reverses_lines(column: ColumnSummary, kind: str) -> bool:

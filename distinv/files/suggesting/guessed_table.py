@@ -182,6 +182,8 @@ class GuessedTable(Table):
             is_existing = any(resembles(word, location) for location in self.locations)
             if is_existing or means_main(word) or mentions_place(word):
                 return not column.has_few_values
+        if len(words) == 1 and column.rows > 1:  # This may be what the file calls its location.
+            return column.is_descriptive
         return bool(words)
 
     def meaning_of(self, key: str) -> Meaning | None:
