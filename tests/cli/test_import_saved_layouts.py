@@ -200,3 +200,9 @@ def test_remembered_job_survives_new_headings_in_a_new_encoding(run, store):
     run("Teil,Menge,Name\nCUP,1,Größe\n", "receive --remember acme --map Teil=sku --encoding utf-8")
     ran = run("Teil,Anzahl,Name\nMUG,5,Größe\n", "receive --remember acme", encoding="cp1252")
     assert (ran.status, mugs(store)) == (0, 105)
+
+
+def test_overruled_title_is_not_asked_about_again(run, store):
+    text = "South Coast Ltd\nCode,Qty\nMUG,{}\n"
+    assert run(text.format(1), "receive", "a2", "y").status == 0
+    assert (run(text.format(2), "receive").status, mugs(store)) == (0, 103)

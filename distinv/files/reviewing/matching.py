@@ -23,6 +23,7 @@ from distinv.files.reviewing.comparing import (
 )
 from distinv.files.reviewing.saved_layouts import file_name_of
 from distinv.layout import Layout
+from distinv.model import MAIN
 
 if TYPE_CHECKING:
     from distinv.files.suggesting.draft import Draft
@@ -99,6 +100,8 @@ def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
     location = layout.location
     if len(located_roles) == 1:  # With a column for each location, the headings do show it.
         location = located_roles[0].partition("@")[2]
+    if location == MAIN and layout.titles.get(draft.title_location or "") == MAIN:
+        location = None  # A person has answered that this title does not locate the goods.
     if layout.heading_row and location in (None, draft.title_location):
         return ""
     return Message(
