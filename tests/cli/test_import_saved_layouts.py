@@ -206,3 +206,9 @@ def test_overruled_title_is_not_asked_about_again(run, store):
     text = "South Coast Ltd\nCode,Qty\nMUG,{}\n"
     assert run(text.format(1), "receive", "a2", "y").status == 0
     assert (run(text.format(2), "receive").status, mugs(store)) == (0, 103)
+
+
+def test_remembered_job_takes_a_new_decimal_mark_from_the_prices(run, store):
+    run("Teil;Qty;Price\nMUG;1;4,50\n", "set --remember acme --map Teil=sku")
+    ran = run("Teil;Qty;Price\nMUG;2,000;4.50\n", "set --remember acme")
+    assert (ran.status, mugs(store)) == (0, 2000)

@@ -88,16 +88,22 @@ def _import_remembered(
     options: argparse.Namespace, given: dict[str, Any], remembered: Remembered, saved: Layout
 ) -> ImportReport:
     """Import by a remembered layout. Guesses that nobody has confirmed never stop the import."""
-    try:
+    is_handwritten = saved.format is None  # Every import records the format.
+    if remembered.is_confirmed or is_handwritten or options.guess is False:
         return _import(options, given | {"layout": saved})
+    try:
+        report = _import(options, given | {"layout": saved})
     except AnswerNeeded as error:  # Nothing has been booked.
-        is_handwritten = saved.format is None  # Every import records the format.
-        if remembered.is_confirmed or is_handwritten or options.guess is False:
-            raise
         layout = _next_file(options, given, remembered).guess_again(saved, error.questions)
         if layout is None:
             raise
-    return _import(options, given | {"layout": layout})
+        return _import(options, given | {"layout": layout})
+    doubts_decimal = any(question.kind == "decimal" for question in report.questions)
+    has_stopped = not report.applied and given.get("on_error") != "skip"
+    if doubts_decimal and has_stopped and saved.is_guess("decimal"):
+        # The file's own prices may settle the mark once the earlier guess is out of the way.
+        return _import(options, given | {"layout": evolve(saved, decimal=None)})
+    return report
 
 
 def _next_file(
