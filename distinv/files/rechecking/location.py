@@ -36,10 +36,7 @@ def check_location(table: Table, sheet: str, earlier: str) -> None:
     if earlier and not table.columns.by_location:
         _confirm_earlier(table, earlier, mentions)
         booked = earlier
-    if any(mention.is_explicit and booked in mention.names for mention in mentions):
-        # `Store: north` outweighs a supplier such as `South Coast Ltd` in another title.
-        mentions = [mention for mention in mentions if mention.is_explicit]
-    for mention in mentions:
+    for mention in _without_outweighed(mentions, booked):
         name = mention.likeliest_first[0]
         if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
             continue
@@ -47,6 +44,14 @@ def check_location(table: Table, sheet: str, earlier: str) -> None:
         if _must_ask(mention, booked, table):
             raise asking(question)
         table.notes.append(question.text)
+
+
+def _without_outweighed(mentions: list[Mention], booked: str) -> list[Mention]:
+    """Drop titles such as `South Coast Ltd` if one such as `Store: north` confirms the layout."""
+    explicit = [mention for mention in mentions if mention.is_explicit]
+    if any(booked in mention.names for mention in explicit):
+        return explicit
+    return mentions
 
 
 def _is_answered_now(table: Table) -> bool:
