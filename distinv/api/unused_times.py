@@ -41,6 +41,8 @@ _ONE_VISIT_US = 300 * SECOND
 """The scans of an item within this time are one count, so they need no look at the ledger."""
 _PAGES_MAX = 20
 """The ledger pages to read before warning without proof, because the caller is waiting."""
+_TIMEOUT_SECONDS = 0.25
+"""The wait for a query before warning without proof. An outage must not hold up the call."""
 _CHECKS_PER_MINUTE = 50
 """A look at the ledger costs more than its command, so a bulk job gets only this many."""
 
@@ -52,6 +54,10 @@ _APPLIED = (
     "occurred_at on apply_count does not date the stocktake's lines, and {sku!a} may have moved "
     "between that time and its line. If it was counted at that time, its stock is now wrong: "
     "reverse the command, and pass the time to record_count in a new stocktake."
+)
+_APPLIED_UNCHECKED = (
+    "occurred_at on apply_count does not date the stocktake's lines. If they were counted at that "
+    "time, reverse the command, and pass the time to record_count in a new stocktake."
 )
 _OVERWRITTEN = (
     "set_on_hand did not use occurred_at, because its reason is not 'count', and {sku!a} may have "
@@ -131,8 +137,7 @@ async def warn_of_unused_times(
                     stated_us, accepted.time_us
                 )
         elif isinstance(operation, ApplyCount | ApplyCountIfUnchanged) and is_back_dated:
-            periods = await _until_lines(backend, operation.count, stated_us, accepted)
-            await _warn_if_moved(backend, periods, accepted, _APPLIED)
+            await _check_applied(backend, operation.count, stated_us, accepted)
         elif operation.kind == Kind.OPEN_COUNT and Kind.RECORD_COUNT not in kinds:
             _warn(_OPENED)  # The lines come later, so nothing shows yet whether the time matters.
     await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
@@ -158,21 +163,22 @@ def _between_shelves(operation: AddToCount, stated_us: int, accepted: Accepted) 
     return periods
 
 
-async def _until_lines(
-    backend: Backend, count: int, stated_us: int, accepted: Accepted
-) -> _Periods:
-    """Return the period from a stated time to each later line of an applied stocktake."""
-    query = query_builders.PreparedQuery(CountsQuery(count), lambda answer: answer.counts[0])
+async def _check_applied(backend: Backend, count: int, stated_us: int, accepted: Accepted) -> None:
+    """Warn of changes between a stated time and the later lines of an applied stocktake."""
+    query = query_builders.PreparedQuery(
+        CountsQuery(count), lambda answer: answer.counts[0], {"timeout": _TIMEOUT_SECONDS}
+    )
     try:
         stocktake: CountRow = await backend.query(query)
-    except DistinvError:  # No line is later than the command that applied it.
-        period = _Period(stated_us, accepted.time_us)
-        return {(level.sku, level.location): period for level in accepted.levels}
-    return {
+    except DistinvError:  # The ledger would be just as unreadable, so warn without proof.
+        _warn(_APPLIED_UNCHECKED)
+        return
+    periods = {
         (line.sku, stocktake.location): _Period(stated_us, line.time_us)
         for line in stocktake.lines
         if line.time_us > stated_us and not line.superseded
     }
+    await _warn_if_moved(backend, periods, accepted, _APPLIED)
 
 
 async def _warn_if_moved(
@@ -205,7 +211,7 @@ async def _moved_sku(backend: Backend, periods: _Periods, accepted: Accepted) ->
     """Return a SKU whose stock changed in its period, or None if the ledger shows that none did."""
     first_sku, first_location = next(iter(periods))
     start_us = min([period.start_us for period in periods.values()])
-    build = partial(query_builders.ledger, since=datetime_of(start_us), timeout=1)
+    build = partial(query_builders.ledger, since=datetime_of(start_us), timeout=_TIMEOUT_SECONDS)
     if len(periods) == 1:
         build = partial(build, sku=first_sku, location=first_location)
     pages = paging.pages(backend, build)

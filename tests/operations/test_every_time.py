@@ -4,6 +4,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import NamedTuple
 
+import anyio
 import httpx
 import pytest
 from support.dated_shop import DatedShop, hour
@@ -181,3 +182,26 @@ async def test_http_caller_gets_the_warning_in_a_header(anyio_backend):
             responses.append(await http.post("/execute", json={"ops": steps} | dated))
     for response in responses:
         assert "occurred_at" in response.headers.get("Distinv-Warning", ""), response.text
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
+async def test_outage_after_the_command_does_not_hold_up_its_call(
+    anyio_backend, caplog, monkeypatch
+):
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        await client.put_item("MUG")
+        count = await client.open_count()
+        await client.record_count(count, TWENTY)
+        leader = await cluster.leader()
+        query = backend_of(client).query
+
+        async def query_in_outage(prepared):
+            if leader.running:
+                await cluster.crash(leader)
+            return await query(prepared)
+
+        monkeypatch.setattr(backend_of(client), "query", query_in_outage)
+        with anyio.fail_after(0.5):  # The clock is virtual.
+            await client.apply_count(count, occurred_at=count.created_at - timedelta(hours=1))
+    assert "occurred_at on apply_count" in caplog.text
