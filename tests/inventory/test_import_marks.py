@@ -147,3 +147,12 @@ def test_undo_finds_an_order_that_a_count_has_partly_absorbed(shop: Shop) -> Non
     assert (counts(report), shop.sold()) == ((2, 0, 0), [5, 5, 0])
     shop.undo_import(report.import_id)
     assert shop.sold() == [5, 0, 0]
+
+
+@pytest.mark.parametrize("kind", ["receive", "orders"])
+def test_undo_keeps_sales_whose_keys_extend_the_imports_id(shop: Shop, kind: str) -> None:
+    shop.ship({"B": 1}, note="gift wrap", idempotency_key="shop:1040")
+    load(shop, kind, PLAIN, "7,A,5", import_id="shop")
+    shop.ship({"B": 2}, note="gift wrap", idempotency_key="shop:1041")
+    shop.undo_import("shop")
+    assert shop.sold() == [0, 3, 0]

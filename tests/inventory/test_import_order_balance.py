@@ -229,10 +229,11 @@ def test_day_of_a_receipt_is_found_under_any_heading(shop: Shop, heading: str, a
 
 
 @pytest.mark.parametrize("rows", ["1,A,0,cancelled", "1,A,1,paid", "1,A,2,paid 1,B,4,cancelled"])
-def test_parcel_that_may_be_archived_is_asked_about(shop: Shop, rows: str) -> None:
+@pytest.mark.parametrize("key", [None, "order-1:2"])
+def test_parcel_that_may_be_archived_is_asked_about(shop: Shop, rows: str, key: str | None) -> None:
     shop.ship({"A": 5, "B": 4}, reference="1")
     archive(shop)
-    shop.ship({"A": 2}, reference="1")
+    shop.ship({"A": 2}, reference="1", note="second parcel", idempotency_key=key)
     (question,) = shop.load(STATUS, rows, changed_orders="update").questions
     assert (question.kind, shop.sold()[:2]) == ("archived_order", [7, 4])
     for each in question.answers:

@@ -116,8 +116,10 @@ class ImportHistory:
         command = PastCommand.of(row)
         self._time_us = row.time_us
         batch = command.batch()
-        if batch and batch.import_id == self.import_id and self._only_quotes_id(row, command):
-            batch = None
+        if batch and batch.import_id == self.import_id:
+            is_foreign_sale = self.run.numbers_sales is False and _is_numbered_sale(batch, command)
+            if (is_foreign_sale and not batch.is_marked) or self._only_quotes_id(row, command):
+                batch = None
         if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
             self._read_batch(row, batch, command)
         else:
@@ -176,6 +178,11 @@ class ImportHistory:
 
     def _read_batch(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> None:
         """Add one of the import's own commands to its run."""
+        moves_stock = any(effect.lines for effect in command.effects)
+        is_numbered_sale = _is_numbered_sale(batch, command)
+        has_only_unmarked_sales = self.run.numbers_sales and not self.run.has_keys
+        if has_only_unmarked_sales and not is_numbered_sale and (moves_stock or batch.is_marked):
+            self.run = Run()  # Those sales were another program's.
         if self._begins_another_run(row, batch):
             self.run = Run()
             self.earlier_runs += 1
@@ -183,6 +190,8 @@ class ImportHistory:
         run.batches.add(batch.number)
         run.time_us = row.time_us
         run.actor = row.actor
+        if moves_stock:
+            run.numbers_sales = is_numbered_sale
         # Other programs use keys such as `order:1234` too, but an import counts from the start.
         if batch.is_marked or self._after or batch.number in ("0", "1"):
             run.is_certain = True
@@ -331,6 +340,14 @@ class ImportHistory:
         """Return an item's unit and scale at this point of the history, if they are known."""
         item = self.items.get(sku)
         return None if item is None else (item.unit, item.scale)
+
+
+def _is_numbered_sale(batch: BatchId, command: PastCommand) -> bool:
+    """Return whether a command is a sale with a key such as `shop:1041`.
+
+    Other programs send these. So did imports before release 0.3, but never beside other movements.
+    """
+    return bool(batch.number) and any(effect.kind == Kind.SHIP for effect in command.effects)
 
 
 def is_same(item: ItemRow, other: ItemRow | None, *, barcodes: bool = True) -> bool:

@@ -105,6 +105,8 @@ class Run:
         """Name of the client that sent the last batch."""
         self.has_keys = False
         """Whether the import is known to give each of its commands a key."""
+        self.numbers_sales: bool | None = None
+        """Whether the batches are sales with numbered keys, or None until one has moved stock."""
         self.is_certain = False
         """Whether this is an import, and not just commands with similar keys."""
         self.stocktake: int | None = None

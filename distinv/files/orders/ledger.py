@@ -372,7 +372,7 @@ class OrderLedger:
             movement for movement in self._entries.get(reference, []) if movement.kind == "sale"
         ]
         # Any sale may be a later parcel, except the one with which an import began the order.
-        if sales and sales[0].import_id and not sales[0].is_amendment:
+        if sales and sales[0].is_signed and not sales[0].is_amendment:
             return "whole"
         if self._has_archived_sale(reference, sales):
             return "cut"
@@ -458,4 +458,5 @@ def _movement(
         mark.is_amendment,
         mark.day,
         mark.dated_text,
+        is_signed=sender.has_signed(about.note),
     )

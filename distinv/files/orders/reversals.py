@@ -35,6 +35,8 @@ class Movement:
     """The order's day according to the imported file, or "". See `days.day_of`."""
     dated_text: str
     """See `ImportMark.dated_text`."""
+    is_signed: bool
+    """Whether the note confirms `import_id`. Other programs use keys such as `order:17` too."""
     deltas: Counter[Key] = Factory(Counter)
     is_parcel: bool = False
     """Whether it fulfills a reservation, which can be shipped in several parcels."""
