@@ -10,7 +10,7 @@ from support.dated_shop import DatedShop, hour
 from distinv import AnswerNeeded, InvalidRequest, Layout, PartitionedClient, VersionMismatch, calls
 from distinv.api import query_builders
 from distinv.files.reading.import_rows import COUNTED, FILE_KINDS, ImportKind
-from distinv.files.timing import sheets
+from distinv.files.timing import sheets, unused
 from distinv.files.timing.spellings import is_time, read_time
 from distinv.testing import MemoryCluster, jumping_clock
 
@@ -88,6 +88,8 @@ def warnings(caplog):
 @pytest.mark.parametrize("format", ["csv", "json"])
 def test_time_that_matters_is_asked_about_and_the_answer_works(shop, kind, cells, format):
     shelf = shop.overtake(kind)
+    if kind == "set":
+        cells = {f"Counted {heading}": cell for heading, cell in cells.items()}
     question = shop.question(kind, LINES[kind] | cells, format=format)
     report = shop.load(kind, LINES[kind] | cells, format=format, **question.answers[0].options)
     assert (report.applied, shop.mugs) == (1, shelf)
@@ -96,7 +98,7 @@ def test_time_that_matters_is_asked_about_and_the_answer_works(shop, kind, cells
 @every_kind
 @pytest.mark.parametrize("uses_time", [True, False])
 def test_layout_asks_once_and_keeps_the_answer(shop, kind, uses_time, warnings):
-    row = LINES[kind] | {"Zorp": MORNING}
+    row = LINES[kind] | {"Counted at": MORNING}
     layout = shop.load(kind, row, dry_run=True).layout
     if WANTED[kind].subject == "stock":
         shop.purchase({"MUG": 5})
@@ -132,10 +134,10 @@ def test_time_that_changes_nothing_is_not_mentioned(shop, kind, cell, warnings):
 
 
 @every_kind
-@pytest.mark.parametrize(("cell", "columns"), [("08:00", None), (MORNING, {"Zorp": ""})])
+@pytest.mark.parametrize(("cell", "columns"), [("08:00", None), (MORNING, {"Counted at": ""})])
 def test_column_without_a_day_or_that_a_person_ignores_warns(shop, kind, cell, columns, warnings):
     shop.overtake(kind)
-    report = shop.load(kind, LINES[kind] | {"Zorp": cell}, columns=columns)
+    report = shop.load(kind, LINES[kind] | {"Counted at": cell}, columns=columns)
     assert (report.applied, len(warnings())) == (1, 1)
     assert any("check that stock" in note for note in report.notes)
 
@@ -150,6 +152,42 @@ def test_current_figures_beside_another_date_only_warn(shop, figure, cell, warni
     assert (shop.mugs, len(warnings())) == (figure, 1)
 
 
+@pytest.mark.parametrize(
+    "heading", ["Last sold", "Updated", "Last delivery", "Last counted", "Timestamp", "Zorp"]
+)
+@pytest.mark.parametrize("figure", [14, 20])
+def test_feed_beside_a_recent_date_only_warns(shop, heading, figure, warnings):
+    shop.overtake("set")
+    shop.load("set", {"sku": "MUG", "on_hand": figure, heading: MORNING})
+    assert (shop.mugs, len(warnings())) == (figure, 1)
+
+
+@pytest.mark.parametrize("heading", ["Date of count", "Gezählt am", "Inventurdatum"])
+def test_stock_list_that_names_the_time_of_a_count_asks(shop, heading):
+    shop.overtake("set")
+    shop.question("set", {"sku": "MUG", "on_hand": 19, heading: MORNING})
+
+
+def test_long_feed_warns_without_reading_the_ledger(shop, monkeypatch, warnings):
+    monkeypatch.setattr(unused, "_FEED_ROWS_MAX", 0)
+    monkeypatch.delattr(query_builders, "ledger")
+    assert (shop.load("set", LINES["set"] | {"Updated": MORNING}).applied, len(warnings())) == (
+        1,
+        1,
+    )
+
+
+@pytest.mark.parametrize("format", ["csv", "json"])
+def test_column_whose_dates_start_late_is_found(shop, format):
+    shop.put_item("CUP")
+    shop.overtake("receive")
+    undated = {"sku": "CUP", "quantity": 1} | ({"Zorp": ""} if format == "csv" else {})
+    rows = [undated] * 250 + [LINES["receive"] | {"Zorp": MORNING}]
+    answer = shop.question("receive", *rows, format=format).answers[0]
+    report = shop.load("receive", *rows, format=format, **answer.options)
+    assert (report.applied, shop.mugs) == (251, 25)
+
+
 def test_nightly_stock_list_with_old_dates_is_silent(shop, warnings):
     shop.set_on_hand("MUG", 20, force=True)
     for figure in 18, 20, 18:
@@ -159,12 +197,14 @@ def test_nightly_stock_list_with_old_dates_is_silent(shop, warnings):
 
 def test_sheet_from_before_a_recount_asks(shop):
     shop.at(12).count_mugs(17)
-    shop.question("count", LINES["count"] | {"Zorp": MORNING})
+    shop.question("count", LINES["count"] | {"Counted at": MORNING})
 
 
 def test_scans_of_one_item_have_their_earliest_time(shop):
     shop.overtake("count")
-    rows = [{"sku": "MUG", "on_hand": 9, "Zorp": time} for time in ("2026-03-02 13:00", MORNING)]
+    rows = [
+        {"sku": "MUG", "on_hand": 9, "Counted at": time} for time in ("2026-03-02 13:00", MORNING)
+    ]
     shop.load("count", *rows, **shop.question("count", *rows).answers[0].options)
     assert shop.mugs == 13
 
@@ -174,7 +214,7 @@ def test_long_sheet_is_checked_or_warns(shop, is_busy, monkeypatch, warnings):
     skus = [f"CUP-{number}" for number in range(30)]
     shop.execute(map(calls.put_item, skus))
     shop.overtake("count")
-    rows = [{"sku": sku, "on_hand": 20, "Zorp": MORNING} for sku in (*skus, "MUG")]
+    rows = [{"sku": sku, "on_hand": 20, "Counted at": MORNING} for sku in (*skus, "MUG")]
     if is_busy:
         monkeypatch.setattr(sheets, "_PAGES_FOR_RECENT", 0)
         assert (shop.load("count", *rows).applied, len(warnings())) == (31, 1)
@@ -185,7 +225,7 @@ def test_long_sheet_is_checked_or_warns(shop, is_busy, monkeypatch, warnings):
 def test_many_movements_that_end_in_balance_do_not_hide_an_earlier_one(shop):
     shop.overtake("count")
     shop.execute([calls.receive({"MUG": 1}), calls.ship({"MUG": 1})] * 30)
-    shop.question("count", LINES["count"] | {"Zorp": MORNING})
+    shop.question("count", LINES["count"] | {"Counted at": MORNING})
 
 
 def test_time_in_the_title_of_a_sheet_warns(shop, warnings):
@@ -202,14 +242,30 @@ def test_time_in_the_title_of_a_sheet_warns(shop, warnings):
     ("counted", "cells"),
     [
         (20, {"Ordered": MORNING}),
+        (19, {"Ordered": MORNING}),
+        (21, {"Ordered": MORNING}),
         (19, {"Date": "2026-03-02"}),
-        (19, {"Ordered": MORNING, "Left": "2026-03-02 15:00"}),
+        (15, {"Ordered": MORNING, "Left": "2026-03-02 15:00"}),
     ],
 )
 def test_sale_that_the_count_seems_not_to_have_seen_only_warns(shop, counted, cells, warnings):
     shop.at(12).count_mugs(counted)
     shop.load("orders", LINES["orders"] | cells)
     assert (shop.mugs, len(warnings())) == (counted - 5, 1)
+
+
+def test_one_lost_unit_among_agreeing_counts_does_not_stop_orders(shop, warnings):
+    counted = {"BOWL": 9, "CUP": 9, "JUG": 8}
+    shop.execute([*map(calls.put_item, counted), calls.receive(dict.fromkeys(counted, 9))])
+    shop.at(12).record_count(shop.open_count(), counted)
+    rows = [{"reference": "17", "sku": sku, "quantity": 1, "Date": MORNING} for sku in counted]
+    assert (shop.load("orders", *rows).applied, len(warnings())) == (3, 1)
+
+
+def test_answer_holds_on_a_night_when_its_column_is_empty(shop):
+    shop.overtake("orders")
+    row = LINES["orders"] | {"Zorp": "", "Date": MORNING}
+    assert shop.load("orders", row, times={"Zorp": "ignore"}).applied == 1
 
 
 def test_movement_before_a_line_of_an_open_stocktake_asks(shop):
@@ -244,9 +300,10 @@ def test_date_of_an_order_is_not_the_date_of_its_return(shop, cells, shelf):
     assert shop.mugs == shelf
 
 
-def test_servers_that_cannot_tell_their_counts_cause_a_warning(shop, monkeypatch, warnings):
+@pytest.mark.parametrize("error", [VersionMismatch, InvalidRequest])
+def test_servers_that_cannot_tell_their_counts_cause_a_warning(shop, monkeypatch, warnings, error):
     def refuse(keys):
-        raise VersionMismatch("unknown query")
+        raise error("unknown query")
 
     monkeypatch.setattr(query_builders, "latest_counts", refuse)
     shop.load("receive", LINES["receive"] | {"Date": MORNING})
@@ -314,7 +371,7 @@ def test_other_cell_is_no_time(text):
 
 def test_new_items_and_locations_have_no_history(shop):
     shop.overtake("set")
-    row = {"sku": "TEAPOT", "location": "attic", "on_hand": 3, "Zorp": MORNING}
+    row = {"sku": "TEAPOT", "location": "attic", "on_hand": 3, "Counted at": MORNING}
     assert shop.load("set", row, create=True).applied == 1
 
 
@@ -329,13 +386,16 @@ def test_order_has_the_date_of_its_first_line(shop):
 @pytest.mark.slow
 def test_workbook_with_a_date_cell_and_a_time_cell_is_dated(shop):
     workbook = pytest.importorskip("openpyxl").Workbook()
-    workbook.active.append(["sku", "on_hand", "Tag", "Uhrzeit"])
+    workbook.active.append(["sku", "Gezählt", "Datum", "Uhrzeit"])
     workbook.active.append(["MUG", 20, hour(8).date(), hour(8).time()])
     workbook.save(path := shop.file.with_suffix(".xlsx"))
     shop.overtake("set")
     with pytest.raises(AnswerNeeded):
         shop.import_file(path, kind="set")
-    assert (shop.import_file(path, kind="set", times={"Tag": "use"}).applied, shop.mugs) == (1, 15)
+    assert (shop.import_file(path, kind="set", times={"Datum": "use"}).applied, shop.mugs) == (
+        1,
+        15,
+    )
 
 
 @pytest.mark.anyio
@@ -354,8 +414,8 @@ async def test_partitioned_inventory_asks_too(anyio_backend, tmp_path, size):
             receipt = await client.set_on_hand(sku, 9, force=True, reason="count")
         lines = "".join(f"{sku},5,{receipt.at - timedelta(hours=2)}\n" for sku in skus)
         for kind, amount in ("receive", "quantity"), ("set", "on_hand"):
-            path.write_text(f"sku,{amount},Zorp\n{lines}")
+            path.write_text(f"sku,{amount},Counted at\n{lines}")
             with pytest.raises(AnswerNeeded):
                 await client.import_file(path, kind=kind)
-            await client.import_file(path, kind=kind, times={"Zorp": "use"})
+            await client.import_file(path, kind=kind, times={"Counted at": "use"})
         assert {level.on_hand for level in await client.levels(skus)} == {9}

@@ -116,6 +116,22 @@ async def test_old_live_stock_stays_correct_while_new_operations_run(
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize("release", [RELEASES[3], RELEASES[4]], indirect=True)
+async def test_dated_file_is_imported_into_an_old_server(
+    release: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    environment = processes._environment() | {"PYTHONPATH": str(release)}
+    monkeypatch.setattr(processes, "_environment", lambda: environment)
+    path = tmp_path / "file.csv"
+    old = ServerProcesses(1, program=("-P", "-m", "distinv"))
+    async with old as servers, servers.client() as client:
+        await client.put_item("MUG")
+        for kind in "set", "receive", "orders":
+            path.write_text(f"reference,sku,quantity,Date\n{kind},MUG,5,2020-03-02 08:00\n")
+            assert (await client.import_file(path, kind=kind)).applied == 1
+
+
+@pytest.mark.anyio
 @pytest.mark.parametrize("release", [RELEASES[3]], indirect=True)
 async def test_rolling_upgrade_without_the_option_keeps_a_limit(
     release: Path, monkeypatch: pytest.MonkeyPatch

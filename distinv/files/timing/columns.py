@@ -15,7 +15,7 @@ from distinv.files.timing.spellings import is_clock, is_time, tidied
 
 _SAMPLE_CELLS = 10
 _SAMPLE_ROWS = 200
-"""The first rows decide which columns hold times, so that other files are not read again."""
+"""The first rows decide which columns hold times. Only empty columns are read further."""
 _TITLE_WORDS = 30
 _TIME_WORDS = 5
 """The length of a time such as "March 2, 2026 8:00 AM"."""
@@ -80,11 +80,32 @@ def time_in_title(table: Table) -> str:
 def _samples(table: Table) -> dict[int | str, list[str]]:
     """Return the first filled cells of each column, by position or JSON key."""
     samples: dict[int | str, list[str]] = defaultdict(list)
-    for row in islice(_raw_rows(table), _SAMPLE_ROWS):
+    rows = _raw_rows(table)
+    for row in islice(rows, _SAMPLE_ROWS):
         for place in row.cells if table.is_json else range(len(table.headings)):
             texts = samples[place]
             if len(texts) < _SAMPLE_CELLS and (text := tidied(_cell_at(row, place))):
                 texts.append(text)
+    if table.is_json:  # The first objects may lack a key altogether.
+        named: list[int | str] = [*samples, *table.unused, *table.times]
+    else:
+        named = [place for place, heading in enumerate(table.headings) if heading.strip()]
+    return samples | _later_samples(rows, [place for place in named if not samples.get(place)])
+
+
+def _later_samples(rows: Iterator[CellRow], places: list[int | str]) -> dict[int | str, list[str]]:
+    """Return the first filled cells of those of the columns that have any in the remaining rows."""
+    samples: dict[int | str, list[str]] = defaultdict(list)
+    lacking = list(dict.fromkeys(places))
+    for row in rows:
+        if not lacking:
+            break
+        for place in lacking.copy():
+            cell = _cell_at(row, place)
+            if cell and (text := tidied(cell)):
+                samples[place].append(text)
+                if len(samples[place]) == _SAMPLE_CELLS:
+                    lacking.remove(place)
     return samples
 
 

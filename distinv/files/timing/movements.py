@@ -40,6 +40,12 @@ class _EarlyLevel:
         """Return whether a variance has the direction of these rows, and at least their size."""
         return variance >= self.moved if self.moved > 0 else variance <= self.moved
 
+    def may_be_in(self, variance: int | None) -> bool:
+        """Return whether a variance is unknown, or too large to show that the rows came later."""
+        if variance is None or self.is_covered_by(2 * variance):
+            return True
+        return abs(variance) > abs(self.moved)  # The books were far off, as at an opening count.
+
 
 class MovementCheck:
     """Compares the rows of a file with the latest counts of their levels."""
@@ -67,17 +73,24 @@ class MovementCheck:
         if not levels:
             return None
         sample = levels[:_VARIANCES_MAX]
+        earlier = []
+        seen = []
         explained = []
         for level in sample:
             variance = await self._variance_of(level.count)
-            if level.period.end_us <= level.count.time_us and variance != 0:
-                return Doubt(level.row, is_serious=True)
+            if level.period.end_us <= level.count.time_us:
+                earlier.append(level)
+                if level.may_be_in(variance):
+                    seen.append(level)
             if variance is not None and level.is_covered_by(variance):
                 explained.append(level)
+        # Every stocktake has a few variances, so one level among many proves nothing.
+        if seen and 2 * len(seen) >= len(earlier):
+            return Doubt(seen[0].row, is_serious=True)
         # A date on the day of the count proves nothing, and one lost unit can resemble a sale.
         if 2 * len(explained) > len(sample):
             return Doubt(explained[0].row, is_serious=True)
-        return Doubt(levels[0].row, is_serious=False)
+        return Doubt((seen or levels)[0].row, is_serious=False)
 
     def _early_levels(self, times: LineTimes) -> list[_EarlyLevel]:
         """Return the levels with rows that may precede their counts, oldest first."""

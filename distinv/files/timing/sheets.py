@@ -98,8 +98,11 @@ class _Level:
 class SheetCheck:
     """Compares the figures of a file with the ledger."""
 
-    def __init__(self, backend: Backend, rows: Callable[[], Iterable[ImportRow]]) -> None:
-        """`rows` yields the rows to be booked."""
+    def __init__(
+        self, backend: Backend, rows: Callable[[], Iterable[ImportRow]], *, is_brief: bool = False
+    ) -> None:
+        """`rows` yields the rows to be booked. A brief check reads as little as for old dates."""
+        self._is_brief = is_brief
         self._backend = backend
         self._rows = rows
         self.is_incomplete = False
@@ -111,16 +114,17 @@ class SheetCheck:
             return None
         levels = await self._backend.run_blocking(partial(self._levels, times, now_us))
         is_recent = times.are_recent(now_us)
+        reads_far = is_recent and not self._is_brief
         unread = list(levels.values())
         if len(levels) > _SINGLE_LEVELS:
-            if await self._read(levels, _PAGES_FOR_RECENT if is_recent else _PAGES_FOR_OLD):
+            if await self._read(levels, _PAGES_FOR_RECENT if reads_far else _PAGES_FOR_OLD):
                 unread = []
             else:  # A sample of the levels that those pages lack may still show a change.
                 self.is_incomplete |= is_recent
                 unread = [level for level in unread if level.on_hand is None]
         for level in unread[:_SINGLE_LEVELS]:
             if not await self._read_level(
-                level, _LIMITS_FOR_RECENT if is_recent else _LIMITS_FOR_OLD
+                level, _LIMITS_FOR_RECENT if reads_far else _LIMITS_FOR_OLD
             ):
                 self.is_incomplete |= is_recent
         return _judge([level for level in levels.values() if level.is_affected], is_recent)

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 from attrs import evolve
@@ -19,11 +20,13 @@ from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.errors import VersionMismatch
+from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
+from distinv.files.suggesting.headings import matches
+from distinv.files.suggesting.topics import topic_of, words_in
 from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST, answers_for
 from distinv.files.timing.columns import TimeColumn, time_columns, time_in_title
 from distinv.files.timing.dating import choices_for, chosen_column
@@ -37,6 +40,8 @@ LOGGER = logging.getLogger("distinv.files.timing")
 
 _UNTIMED_ROLES = (IGNORE, "date", "occurred_at")
 """A `date` only tells receipts apart, and a `set` row drops its `occurred_at` unless it counts."""
+_FEED_ROWS_MAX = 2_000
+"""A longer stock feed gets a warning without a check, which would double the cost of its import."""
 
 
 class _Finding(NamedTuple):
@@ -59,8 +64,11 @@ async def check_unused_times(
 
     if table.wanted.subject == "stock":
         check = SheetCheck(backend, undated_rows)
-        if columns:
-            await _check_sheet(backend, table, columns, check)
+        of_count = [column for column in columns if _may_date_count(column)]
+        if of_count:
+            await _check_sheet(backend, table, of_count, check, may_ask=True)
+        elif columns:
+            await _check_feed(backend, table, columns, undated_rows)
         await _check_title(backend, table, check)
     elif columns:
         await _check_movements(backend, table, columns, MovementCheck(backend, undated_rows))
@@ -74,12 +82,44 @@ def _unanswered_columns(table: Table) -> list[TimeColumn] | None:
         return None
     if table.kind != "set" and table.heading_for("occurred_at"):
         return None
-    columns = time_columns(table)
+    columns = time_columns(table, table.times)  # An answered column may be empty in this file.
     if choices_for(table, columns):
         return None  # "As of now" is an answer about the lines, whichever column prompted it.
     used = [label for label, role in table.layout.columns.items() if role not in _UNTIMED_ROLES]
     taken = positions_of(used, [column.label for column in columns]).values()
     return [column for position, column in enumerate(columns) if position not in taken]
+
+
+def _may_date_count(column: TimeColumn) -> bool:
+    """Return whether the kind of import or the headings say that the figures were counted.
+
+    Otherwise, the file may be another system's feed of current figures, which must not stop. Its
+    figures can equal the earlier books too, for example if the shelves are refilled every day.
+    """
+    table = column.table
+    if table.kind != "set" or column.label == table.heading_for("occurred_at"):
+        return True
+    # The first telling word decides, so `Date of count` qualifies, and `Last counted` does not.
+    for word in words_in(column.label):
+        is_filler = len(word) <= 2 or word == "time" or matches("date", word)
+        if not is_filler:
+            return topic_of(word) == "count"
+    return topic_of(table.heading_for("on_hand")) == "count"
+
+
+async def _check_feed(
+    backend: Backend,
+    table: Table,
+    columns: list[TimeColumn],
+    rows: Callable[[], Iterable[ImportRow]],
+) -> None:
+    """Warn about the dates in a stock list, unless a brief check shows that they do not matter."""
+    first_rows = await backend.run_blocking(lambda: list(islice(rows(), _FEED_ROWS_MAX + 1)))
+    if len(first_rows) > _FEED_ROWS_MAX:
+        _warn(table, _unchecked(columns[0]))
+        return
+    check = SheetCheck(backend, lambda: first_rows, is_brief=True)
+    await _check_sheet(backend, table, columns, check, may_ask=False)
 
 
 async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> None:
@@ -107,10 +147,10 @@ async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> Non
 
 
 async def _check_sheet(
-    backend: Backend, table: Table, columns: list[TimeColumn], check: SheetCheck
+    backend: Backend, table: Table, columns: list[TimeColumn], check: SheetCheck, *, may_ask: bool
 ) -> None:
     findings = await _findings(backend, columns, check)
-    await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=True))
+    await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=may_ask))
     if check.is_incomplete and not any(finding.doubt for finding in findings):
         _warn(table, _unchecked(columns[0]))
 
@@ -120,7 +160,8 @@ async def _check_movements(
 ) -> None:
     try:
         has_counts = await check.prepare()
-    except VersionMismatch:  # Servers before release 0.5 do not tell when a level was counted.
+    except (VersionMismatch, InvalidRequest):
+        # Servers before release 0.5 lack the query. Releases 0.3 and 0.4 call it invalid.
         _warn(table, _unchecked(columns[0]))
         return
     if has_counts:
