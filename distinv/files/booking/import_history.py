@@ -178,20 +178,14 @@ class ImportHistory:
 
     def _read_batch(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> None:
         """Add one of the import's own commands to its run."""
-        moves_stock = any(effect.lines for effect in command.effects)
-        is_numbered_sale = _is_numbered_sale(batch, command)
-        has_only_unmarked_sales = self.run.numbers_sales and not self.run.has_keys
-        if has_only_unmarked_sales and not is_numbered_sale and (moves_stock or batch.is_marked):
-            self.run = Run()  # Those sales were another program's.
         if self._begins_another_run(row, batch):
             self.run = Run()
             self.earlier_runs += 1
+        self._drop_foreign_sales(batch, command)
         run = self.run
         run.batches.add(batch.number)
         run.time_us = row.time_us
         run.actor = row.actor
-        if moves_stock:
-            run.numbers_sales = is_numbered_sale
         # Other programs use keys such as `order:1234` too, but an import counts from the start.
         if batch.is_marked or self._after or batch.number in ("0", "1"):
             run.is_certain = True
@@ -208,6 +202,15 @@ class ImportHistory:
             self._add_catalog_change(effect)
             if isinstance(subject, CountRow):
                 run.stocktake = subject.id
+
+    def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
+        """Forget a run of unmarked, numbered sales once the real import moves stock."""
+        if not any(effect.lines for effect in command.effects):
+            return
+        is_numbered_sale = _is_numbered_sale(batch, command)
+        if self.run.numbers_sales and not self.run.has_keys and not is_numbered_sale:
+            self.run = Run()
+        self.run.numbers_sales = is_numbered_sale
 
     def _begins_another_run(self, row: HistoryRow, batch: BatchId) -> bool:
         """Return whether the id was applied again, because the keys of its run had expired."""
