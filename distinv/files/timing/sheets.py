@@ -21,7 +21,7 @@ from distinv.files.timing.spellings import Period
 from distinv.inventory.protocol.history import COUNT
 from distinv.model import LedgerEntry, datetime_of
 
-_PAGES_FOR_RECENT = 50
+_PAGES_FOR_RECENT = 10
 _PAGES_FOR_OLD = 1
 """The ledger pages to read. Old dates are rarely those of a count, and reach back indefinitely."""
 _LIMITS_FOR_RECENT = (1, 20, 1000)
