@@ -83,7 +83,7 @@ CASES = {
     "sheet": Case("set", ("May", "June  2"), "sheet", {"MUG": 2}, "June"),
     "time": Case(
         "set",
-        f"sku,on_hand,Seen on\nMUG,2,{RECENTLY:%m/%d/%Y}\n",
+        f"sku,on_hand,Counted on\nMUG,2,{RECENTLY:%m/%d/%Y}\n",
         "time",
         {"MUG": 11},
         before={"MUG": 9},
