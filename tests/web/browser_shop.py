@@ -49,6 +49,9 @@ _PHONE_SCRIPT = """
       localStorage.calendarShift = Number(localStorage.calendarShift || 0) + calendarMs;
       stopwatchShift += stopwatchMs;
     };
+    for (const name of JSON.parse(localStorage.failingMethods || "[]")) {
+      Storage.prototype[name] = () => { throw new DOMException("no storage"); };
+    }
     window.forgetShop = () => {
       window.fetch = () => new Promise(() => {});
       Storage.prototype.setItem = () => {};

@@ -174,3 +174,19 @@ def test_time_field_is_not_cut_off_at_360_pixels(shop):
         assert phone.page.locator("[type=datetime-local]").evaluate(missing_width) <= 0
         if folder := os.environ.get("DISTINV_SCREENSHOTS"):
             phone.page.screenshot(path=f"{folder}/count-time-{language}.png")
+
+
+@pytest.mark.parametrize("failing", [["setItem"], ["setItem", "getItem"]], ids=["full", "disabled"])
+def test_sales_and_scans_need_no_storage(shop, failing):
+    phone = shop.phone("/")
+    phone.page.evaluate("names => localStorage.failingMethods = JSON.stringify(names)", failing)
+    phone.open("/ui/scan?kind=sale")
+    phone.scan("MUG")
+    expect(phone.page.locator("#draft-lines li")).to_have_count(1)
+    phone.press("Book the sale")
+    phone.settle()
+    phone.open(COUNT)
+    phone.responses_to_lose = 1
+    phone.scan("MUG", "MUG")
+    phone.settle()
+    assert lines(shop) == {"MUG": (2, 9)}

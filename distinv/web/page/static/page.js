@@ -12,6 +12,25 @@ const OWNER = document.body.dataset.owner;
 const byId = (id) => document.getElementById(id);
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+// The tab's storage may be disabled or full. The page then still works, until it is reloaded.
+function readStored(key) {
+  try {
+    return JSON.parse(sessionStorage.getItem(key));
+  } catch {
+    return null;
+  }
+}
+
+// Returns whether the value was stored.
+function store(key, value) {
+  try {
+    sessionStorage.setItem(key, JSON.stringify(value));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 // Requests a view. The result has no `view` unless the page itself has answered.
 async function load(url, options, timeoutMs) {
   const request = new AbortController();
@@ -197,10 +216,10 @@ function signInByFile(input) {
 // The Back button restores a form with its idempotency key. That is correct after a lost
 // response, but after a successful booking the form needs a new key.
 function renewUsedForms() {
-  if (byId("booked")) sessionStorage.bookedAt = Date.now();
-  const known = sessionStorage.bookedAt;
+  if (byId("booked")) store("bookedAt", Date.now());
+  const known = readStored("bookedAt");
   addEventListener("pageshow", (event) => {
-    if (event.persisted && (byId("counts") || sessionStorage.bookedAt !== known)) location.reload();
+    if (event.persisted && (byId("counts") || readStored("bookedAt") !== known)) location.reload();
   });
 }
 

@@ -71,7 +71,7 @@ class Queue {
   onOutcome = (entry, response) => {};
 
   restore() {
-    this.entries = JSON.parse(sessionStorage.getItem(this.storageKey)) || [];
+    if (this.isStored) this.entries = readStored(this.storageKey) || [];
     if (!this.next()) this.forgetBooked(); // They may have been undone in another view.
     this.save();
   }
@@ -107,12 +107,7 @@ class Queue {
   }
 
   save() {
-    try {
-      sessionStorage.setItem(this.storageKey, JSON.stringify(this.entries));
-      this.isStored = true;
-    } catch {
-      this.isStored = false; // The storage is full after about 10,000 scans. Sending still works.
-    }
+    this.isStored = store(this.storageKey, this.entries); // About 10,000 scans fit.
     for (const listener of this.changeListeners) listener();
   }
 

@@ -55,7 +55,7 @@ class ScanScreen {
 
   start() {
     this.listen();
-    const stored = JSON.parse(sessionStorage.getItem(this.storageKey));
+    const stored = readStored(this.storageKey);
     const givenCodes = [...this.form.querySelectorAll("#draft-lines [data-key=code]")];
     // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
     // they are from a scan that the browser submitted before this script had loaded.
@@ -278,7 +278,8 @@ class ScanScreen {
   // --- sending the draft's steps ----------------------------------------------------------------
 
   save() {
-    sessionStorage.setItem(this.storageKey, JSON.stringify(this.draft));
+    const isStored = store(this.storageKey, this.draft);
+    if (!isStored) store(this.storageKey, null); // A reload must not bring back lines that were booked.
     this.showProgress();
   }
 
