@@ -59,7 +59,7 @@ def test_kind_location_and_lines_change_on_the_screen_during_an_outage(shop):
     ]
 
 
-def test_scans_keep_their_time_through_sleep_or_a_set_clock_but_not_both(shop):
+def test_scans_keep_their_time_through_sleep_and_a_set_clock(shop):
     phone = shop.phone(COUNT)
     for sku, has_slept, set_by_s in ("MUG", True, 0), ("CUP", False, 3600), ("JUG", True, 3600):
         phone.is_connected = False
@@ -73,11 +73,44 @@ def test_scans_keep_their_time_through_sleep_or_a_set_clock_but_not_both(shop):
         phone.page.reload()
         phone.responses_to_lose = 1
         phone.reconnect()
-    assert lines(shop) == {"MUG": (2, 9), "CUP": (2, 9)}
+    assert lines(shop) == {"MUG": (2, 9), "CUP": (2, 9), "JUG": (2, 9)}
+
+
+def test_time_in_doubt_stops_only_the_scans_of_an_item_that_moved(shop):
+    phone = shop.phone(COUNT)
+    phone.is_connected = False
+    shop.skip(600, asleep=[phone])
+    phone.scan("MUG", "CUP", "CUP")
+    shop.skip(10)
+    shop.client.purchase({"CUP": 1})
+    shop.skip(600)
+    phone.move_clocks(calendar_s=-200)
+    phone.reconnect()
+    assert lines(shop) == {"MUG": (1, 10)}
     phone.page.reload()
     expect(phone.page.locator("#refused p")).to_contain_text(["clock was changed"] * 2)
     phone.press("Dismiss all")
     assert phone.refusals() == []
+
+
+def test_queued_scans_never_add_to_a_newer_total_silently(shop):
+    phone = shop.phone(COUNT)
+    colleague = shop.phone(COUNT)
+    phone.is_connected = False
+    phone.scan("MUG", "MUG", "CUP", "CUP", "JUG", "JUG")
+    shop.skip(60)
+    shop.client.record_count(1, {"MUG": 8})
+    colleague.count_total("CUP", 8)
+    colleague.scan("JUG")
+    colleague.settle()
+    phone.responses_to_lose = 1
+    phone.reconnect()
+    assert lines(shop) == {"MUG": (10, 10), "CUP": (8, 10), "JUG": (3, 10)}
+    phone.press("Another shelf: add my scans")
+    phone.settle()
+    assert lines(shop)["CUP"] == (10, 10)
+    (warning,) = phone.refusals()
+    assert "MUG add to a newer count" in warning
 
 
 def test_queue_waits_for_its_author(shop):
@@ -121,9 +154,13 @@ def test_refused_sale_keeps_its_time_when_it_is_edited(shop):
     phone.press("Remove TYPO")
     phone.press("Book the sale")
     expect(phone.page.locator("#bookings")).to_contain_text("Counted since")
+    phone.scan("MUG")
+    phone.press("Book the sale")
+    phone.settle()
+    assert shop.client.available("MUG") == 8  # The next customer does not wait.
     shop.skip(300)
-    expect(phone.page.locator("#booked")).to_contain_text("Sold")
-    assert shop.client.available("MUG") == 9
+    expect(phone.page.locator("#bookings .good")).to_have_count(2)
+    assert shop.client.available("MUG") == 8
 
 
 def test_bookings_that_release_0_4_stored_are_sent(shop):

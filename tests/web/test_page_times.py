@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import anyio
 import pytest
 from test_page import COUNT, anyio_backend, shop  # noqa: F401
 from test_page_scanning import on_hand, submit, visit
 
-from distinv.web.page import queued, returns
+from distinv.web.page import queued, queued_counts, returns
 from distinv.web.page.visit import Visit
 
 # ruff: noqa: F811
@@ -90,8 +91,8 @@ async def test_count_that_slips_in_before_a_sale_is_reported(shop, monkeypatch):
 
 
 async def test_entry_without_a_usable_time_or_author_is_refused(shop):
-    assert "clock was changed" in (await book(shop, "unknown")).text
-    assert "over a week old" in (await book(shop, 1)).text
+    for made_at in "soon", "9" * 15:
+        assert "Invalid form data" in (await book(shop, made_at)).text
     assert (await book(shop, await stamp(shop), made_by="credential ann")).status == 403
     assert await on_hand(shop) == 5
 
@@ -115,6 +116,57 @@ async def test_queued_total_does_not_erase_later_scans_of_an_older_line(shop, la
     made_at = await stamp(shop)
     await shop.client.record_count(1, {later_code: 1}, add=True)
     assert (await shop.post(COUNT, code="MUG", total=3, made_at=made_at)).status == status
+
+
+@pytest.mark.parametrize("is_counted", [False, True])
+async def test_sale_whose_time_is_in_doubt_is_booked(shop, is_counted):
+    earliest = await stamp(shop)
+    if is_counted:
+        await count(shop, "set", 5)
+    latest = await stamp(shop)
+    screen = await book(shop, latest, doubt_ms=latest - earliest)
+    assert await on_hand(shop) == 4
+    assert ("Count them again" in screen.text) == is_counted
+
+
+async def test_old_entry_is_refused_only_if_it_may_have_been_booked(shop, monkeypatch):
+    async def scan(key):
+        return await shop.post(COUNT, code="MUG", made_at=made_at, key=key)
+
+    monkeypatch.setattr(queued, "AGE_MAX", timedelta(seconds=1.5))
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    assert "Booked: −1." in (await book(shop, made_at)).text
+    assert (await scan("first")).status == (await scan("second")).status == 303
+    await anyio.sleep(2)
+    assert b"over a week old" in (await scan("forgotten")).body
+    sale = {"kind": "sale", "location": "main", "code": "MUG", "do": "book", "key": "forgotten"}
+    assert "over a week old" in (await submit(shop, "/ui/scan", **sale, made_at=made_at)).text
+
+
+@pytest.mark.parametrize("fields", [{"code": "MUG", "total": 7}, {"action": "none"}])
+@pytest.mark.parametrize("reason", [queued_counts.TOTAL, None])
+async def test_entry_that_adds_nothing_leaves_a_newer_line_alone(shop, fields, reason):
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    await shop.client.receive({"MUG": 2})
+    await shop.client.record_count(1, {"MUG": 7}, reason=reason)
+    assert (await shop.post(f"{COUNT}&sku=MUG", made_at=made_at, **fields)).status == 303
+    assert (await shop.client.get_count(1)).lines[0].variance == 0
+
+
+async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypatch):
+    await shop.client.open_count()
+    for _ in range(2):
+        await shop.post(COUNT, code="MUG")
+    made_at = await stamp(shop)
+    for _ in range(5):
+        await shop.client.purchase({"MUG": 1})
+    history = Mock(wraps=queued_counts.history)
+    monkeypatch.setattr(queued_counts, "history", history)
+    monkeypatch.setattr(queued_counts, "_HISTORY_ROWS", 1)
+    assert (await shop.post(COUNT, code="MUG", total=5, made_at=made_at)).status == 303
+    assert history.call_count == 1
 
 
 async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):

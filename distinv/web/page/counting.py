@@ -8,26 +8,18 @@ from functools import partial
 from zlib import crc32
 
 from distinv._util.times import parse_time
-from distinv.api.backend import backend_of
-from distinv.api.query_builders import command_at, history
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
-from distinv.inventory.protocol.commands import Kind
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import Effect
-from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.model import Count, CountLine, Item, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
+from distinv.web.page.queued_counts import SCAN, TOTAL, QueuedCount, dated_line
 from distinv.web.page.visit import Visit
 from distinv.wire.versions import Since
 
-_TOTAL = "total"
-"""The reason of a typed total. The history does not otherwise tell replacing from adding."""
 _CLOCK_AHEAD = timedelta(minutes=5)
 """A typed time may lie this far in the future, because the visitor's clock may be ahead."""
-_HISTORY_ROWS = 1_000
 _FIELD_CHARS = len("2026-12-31T23:59")
 
 
@@ -111,7 +103,7 @@ async def _record(
         number,
         {sku: quantity},
         add=not is_total,
-        reason=_TOTAL if is_total else None,
+        reason=TOTAL if is_total else SCAN,
         idempotency_key=key,
     )
     typed = typed_time(visit)
@@ -122,22 +114,26 @@ async def _record(
     if scanned is None:
         await record()
         return
-    has_waited = queued.has_waited(visit, scanned)
+    earliest = scanned - queued.doubt(visit)
+    has_waited = queued.has_waited(visit, earliest)
     may_be_overtaken = has_waited and not (key and await is_stored(visit.client, key))
+    if may_be_overtaken:
+        entry = QueuedCount(visit, number, sku, quantity, is_total, earliest, scanned)
+        is_needed = await entry.check()
+        if not is_needed:
+            return
     if visit.has_server_before(Since.ONE_COUNT_RULE):
         if may_be_overtaken:
-            await _check_unmoved(visit, number, sku, scanned, is_total=is_total)
+            await _check_unmoved(visit, number, sku, earliest, is_total=is_total)
         await record()
         return
-    if may_be_overtaken:
-        await _check_not_recounted(visit, number, sku, scanned, is_total=is_total)
     try:
         await record(occurred_at=scanned)
     except Rejected as error:
         if not (error.reason or "").startswith("history_"):
             raise
         # The history is incomplete, as after a salvage. A count of the present needs none.
-        await _check_unmoved(visit, number, sku, scanned, is_total=is_total)
+        await _check_unmoved(visit, number, sku, earliest, is_total=is_total)
         await record()
 
 
@@ -152,56 +148,6 @@ async def _check_unmoved(
     moved = await visit.client.ledger(sku=sku, location=count.location, since=scanned, limit=1)
     if moved.items:
         raise FormError(_("The stock has changed since the count. Enter a new total."))
-
-
-async def _check_not_recounted(
-    visit: Visit, number: int, sku: str, scanned: datetime, *, is_total: bool
-) -> None:
-    """Raise FormError if a scan that has waited would spoil what was counted after it.
-
-    Scans add up in any order. A total, however, must not replace newer scans, and already includes
-    the units of older ones.
-    """
-    _ = visit.language
-    line = await _dated_line(visit, number, sku)
-    if line is None:
-        return
-    after = scanned + queued.SAME_MOMENT
-    if datetime_of(line.time_us) > after:
-        is_overtaken = is_total or await _began_with_total(visit, line)
-    else:
-        is_overtaken = is_total and await _has_scans_after(visit, number, line, after)
-    if is_overtaken:
-        raise FormError(_("Not counted: {sku} was counted again while this scan waited.", sku=sku))
-
-
-async def _began_with_total(visit: Visit, line: CountLineRow) -> bool:
-    page = await backend_of(visit.client).query(command_at(line.seq))
-    return any(effect.about.reason == _TOTAL for row in page.rows for effect in effects_of(row))
-
-
-async def _has_scans_after(visit: Visit, number: int, line: CountLineRow, time: datetime) -> bool:
-    """Search the history for later additions to a line, which has only its first scan's time."""
-    earlier = await visit.client.ledger(until=time, newest_first=True, limit=1)
-    position = (earlier.items[0].seq if earlier.items else line.seq, 0)
-    while True:
-        page = await backend_of(visit.client).query(history(position, _HISTORY_ROWS))
-        for row in page.rows:
-            for effect in effects_of(row):
-                happened = datetime_of(effect.about.occurred_at_us or row.time_us)
-                if happened > time and _records(effect, number, line.sku):
-                    return True
-        if not page.rows or page.rows[-1].seq >= page.seq:
-            return False
-        position = page.end
-
-
-def _records(effect: Effect, number: int, sku: str) -> bool:
-    """Return whether an effect records a quantity of an item in the stocktake `number`."""
-    count = effect.subject
-    if effect.kind != Kind.RECORD_COUNT or not isinstance(count, CountRow):
-        return False
-    return count.id == number and any(line.sku == sku for line in count.lines)
 
 
 async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) -> int:
@@ -240,7 +186,7 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
     client = visit.client
     sku = line.sku
     if not visit.has_server_before(Since.ONE_COUNT_RULE):
-        dated = await _dated_line(visit, count.id, sku)
+        dated = await dated_line(visit, count.id, sku)
         time = datetime_of(dated.time_us) if dated else None
         (new,) = await client.record_count(count.id, {sku: line.counted - 1}, occurred_at=time)
         if new.expected == line.expected or new.superseded:
@@ -251,12 +197,6 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
     if total < 0:
         raise FormError(_("The stock has changed since the count. Enter a new total."))
     await client.record_count(count.id, {sku: total})
-
-
-async def _dated_line(visit: Visit, number: int, sku: str) -> CountLineRow | None:
-    """Return an item's line if it has a time. A line of protocol 2 has neither a seq nor a time."""
-    lines = await queued.dated_lines(visit.client, number)
-    return next((line for line in lines if line.sku == sku and line.seq), None)
 
 
 def _line_of(count: Count, sku: str) -> CountLine | None:

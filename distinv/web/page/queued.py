@@ -1,8 +1,9 @@
 """Entries from the browser's queue, which may arrive long after they were made.
 
-`static/queue.js` adds two fields to the form of a scan or a booking:
+`static/queue.js` adds these fields to the form of a scan or a booking:
 
-- `made_at` is the cluster time of the entry in milliseconds, or "unknown".
+- `made_at` is the cluster time of the entry in milliseconds.
+- `doubt_ms` says how much earlier it may have been, if the device slept and had its clock set.
 - `made_by` is the `Visit.owner` who made it.
 """
 
@@ -11,12 +12,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from datetime import datetime, timedelta
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv.api.backend import backend_of
 from distinv.api.query_builders import PreparedQuery
 from distinv.client.client import InventoryClient
 from distinv.config import Limits
+from distinv.errors import InvalidRequest
 from distinv.inventory.apply.late import GRACE_US
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.queries import CountsQuery
@@ -33,6 +35,7 @@ _CLOCK_ERROR = timedelta(seconds=5)
 AGE_MAX = timedelta(microseconds=Limits().keys_kept_us)
 """The servers forget an idempotency key after this time, and would book a repetition again."""
 _LEDGER_ROWS = 1_000
+_TIME_DIGITS = 13
 
 
 class Postponed(Exception):
@@ -43,22 +46,29 @@ class Postponed(Exception):
 
 
 def made_at(visit: Visit) -> datetime | None:
-    """Return the time at which an entry was made, or None if the form was not queued.
-
-    Raises FormError if the entry cannot be booked safely with that time.
-    """
-    _ = visit.language
-    text = visit.form.get("made_at")
-    if not text:
+    """Return the time at which an entry was made, or None if the form was not queued."""
+    if not visit.form.get("made_at"):
         return None
-    if not text.isdecimal() or len(text) > 15:
-        raise FormError(
-            _("The time of this entry is unknown, because the device’s clock was changed.")
-        )
-    time = datetime_of(int(text) * 1_000)
-    if visit.now() - time > AGE_MAX:
-        raise FormError(_("This entry is over a week old. Check the history before you repeat it."))
-    return time
+    return datetime_of(0) + _milliseconds(visit, "made_at")
+
+
+def doubt(visit: Visit) -> timedelta:
+    """Return how long before `made_at` the entry may have been made. This is nearly always 0."""
+    return _milliseconds(visit, "doubt_ms")
+
+
+def _milliseconds(visit: Visit, field: str) -> timedelta:
+    _ = visit.language
+    text = visit.form.get(field) or "0"
+    if not text.isdecimal() or len(text) > _TIME_DIGITS:
+        raise FormError(_("Invalid form data. Reload the page."))
+    return timedelta(milliseconds=int(text))
+
+
+def too_old(visit: Visit) -> FormError:
+    """Return the error for an entry that may have been booked under a key that is forgotten."""
+    _ = visit.language
+    return FormError(_("This entry is over a week old. Check the history before you repeat it."))
 
 
 def has_waited(visit: Visit, time: datetime) -> bool:
@@ -86,10 +96,13 @@ class QueuedMovement:
     _locations: Collection[str]
 
     async def book(self, key: str, send: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Call `send`, or raise Postponed if the movement would count twice."""
+        """Call `send`, or raise Postponed or FormError if the movement would count twice."""
         visit = self._visit
         # This query comes first because it waits out an outage, during which the entry ages.
         is_repetition = await is_stored(visit.client, key)
+        is_old = visit.now() - self._time > AGE_MAX
+        if is_old and not is_repetition and await self._may_be_in_ledger():
+            raise too_old(visit)
         delay = self._time + _GRACE + _CLOCK_ERROR - visit.now()
         if is_repetition or delay <= timedelta(0) or not has_waited(visit, self._time):
             return await send()
@@ -98,7 +111,30 @@ class QueuedMovement:
                 raise Postponed(delay)
             return await send()
 
-    async def has_counted_twice(self, receipt: Receipt) -> bool:
+    async def _may_be_in_ledger(self) -> bool:
+        """Look for an earlier attempt without its key. It would have exactly the same time."""
+        earliest = self._time - doubt(self._visit) - _CLOCK_ERROR
+        try:
+            entries = await evolve(self, time=earliest)._entries_since()
+        except InvalidRequest:  # That part of the ledger has been archived.
+            return True
+        return any(entry.occurred_at == self._time for entry in entries)
+
+    async def needs_recount(self, receipt: Receipt) -> bool:
+        """Return whether the booked movement may be on the wrong side of a count."""
+        try:
+            return await self._has_counted_twice(receipt) or await self._has_count_in_doubt()
+        except InvalidRequest:  # The ledger has been archived, but the booking has succeeded.
+            return True
+
+    async def _has_count_in_doubt(self) -> bool:
+        """Return whether the goods were counted between the movement's two possible times."""
+        earliest = self._time - doubt(self._visit)
+        if earliest == self._time:
+            return False
+        return await evolve(self, time=earliest)._later_counts() != await self._later_counts()
+
+    async def _has_counted_twice(self, receipt: Receipt) -> bool:
         """Return whether another process entered a count between `book`'s check and its command."""
         if not SAME_MOMENT < receipt.at - self._time < _GRACE:
             return False

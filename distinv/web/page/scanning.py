@@ -151,7 +151,7 @@ class _Screen:
             locations.append(self.settings["destination"])
         movement = queued.QueuedMovement(visit, time, lines, locations)
         receipt = await movement.book(self.settings["key"], send)
-        needs_recount = await movement.has_counted_twice(receipt)
+        needs_recount = await movement.needs_recount(receipt)
         return await visit.booked(receipt, self.address(), recount=needs_recount)
 
     async def _send(self, lines: Mapping[str, int], time: datetime | None) -> Receipt:

@@ -20,6 +20,7 @@ from distinv.web.page.listing import (
     page_number,
     scanned_sku,
 )
+from distinv.web.page.queued_counts import Overlap
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 ROWS = 100
@@ -60,8 +61,11 @@ async def begin(visit: Visit) -> Response:
     return visit.redirect("/ui/stocktake", id=count.id)
 
 
-async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
+async def stocktake(
+    visit: Visit, unknown_code: str = "", overlap: Overlap | None = None
+) -> Response:
     """Show the counted lines, the items that are not counted yet, or the review before applying."""
+    _ = visit.language
     copy = visit.stock.copy
     show = visit.query.get("show", "")
     if show == "review":
@@ -78,6 +82,8 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         visit.fail(error)
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     may_count = count.state == "open" and visit.may("count", [count.location])
+    if overlap and count.state != "open":  # Nothing can be added any more.
+        visit.fail(FormError(_("This stocktake is closed.")))
     differences = [line for line in count.lines if line.variance and not line.superseded]
     uncounted = _uncounted(visit, count)
     rows: list[CountLine] | list[str]
@@ -105,6 +111,7 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         totals=_totals(visit, differences),
         last=next((line for line in count.lines if line.sku == visit.query.get("last")), None),
         unknown_code=unknown_code,
+        overlap=overlap,
     )
 
 
@@ -143,6 +150,9 @@ async def change(visit: Visit) -> Response:
                     unknown_code = code.strip()
                     raise FormError(_("No item has the code “{code}”.", code=code[:80]))
                 await counting.record_scan(visit, number, visit.stock.get_item(sku))
+    except Overlap as overlap:
+        visit.fail(overlap)
+        return await stocktake(visit, overlap=overlap)
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await stocktake(visit, unknown_code)

@@ -40,16 +40,22 @@ class ClusterClock {
     return Math.abs(stamp.byCalendar - stamp.byStopwatch) > CLOCK_JITTER_MS;
   }
 
-  // Returns the cluster time of a stamp, or "unknown" if the device both slept and had its calendar
-  // set. For a stamp that is in doubt, a response must have arrived since.
-  timeOf(stamp) {
-    if (!this.isInDoubt(stamp)) return Math.ceil(stamp.byStopwatch);
+  // Returns the cluster times that a stamp may have: usually one, and otherwise two bounds. For a
+  // stamp that is in doubt, a response must have arrived since.
+  timesOf(stamp) {
+    if (!this.isInDoubt(stamp)) return [stamp.byStopwatch];
     const calendarSetBy = stamp.calendarOffset - this.calendarOffset;
     const slept = stamp.byCalendar - stamp.byStopwatch - calendarSetBy;
     const calendarError = Math.abs(calendarSetBy);
     const stopwatchError = Math.abs(slept);
-    if (Math.min(calendarError, stopwatchError) > CLOCK_DRIFT_MS) return "unknown";
-    return Math.ceil(calendarError < stopwatchError ? stamp.byCalendar : stamp.byStopwatch);
+    if (Math.min(calendarError, stopwatchError) <= CLOCK_DRIFT_MS) {
+      return [calendarError < stopwatchError ? stamp.byCalendar : stamp.byStopwatch];
+    }
+    // The device slept, and its calendar was set either after the stamp or before it. The true time
+    // is not in the future, and a stopwatch can only fall behind it.
+    const candidates = [stamp.byCalendar, stamp.byCalendar - calendarSetBy];
+    const possible = candidates.filter((time) => stamp.byStopwatch <= time && time <= this.now() + CLOCK_DRIFT_MS);
+    return possible.length ? possible : [stamp.byStopwatch, this.now()];
   }
 }
 

@@ -51,6 +51,7 @@ function refusedCountRow(entry) {
   const confirm = row.querySelector("[data-do=confirm]");
   if (entry.question) confirm.textContent = entry.question.answer;
   else confirm.remove();
+  if (!entry.mayBeOtherShelf) row.querySelector("[data-do=add]").remove();
   return row;
 }
 
@@ -82,6 +83,7 @@ function startQueue() {
   queue.changeListeners.push(showQueue);
   onRowAction("dismiss", (entry) => queue.remove(entry));
   onRowAction("confirm", (entry) => queue.confirm(entry));
+  onRowAction("add", (entry) => queue.addAsOtherShelf(entry));
   byId("dismiss-all").firstElementChild.addEventListener("click", () => {
     queue.remove(...queue.own("count").filter(isHeld));
   });

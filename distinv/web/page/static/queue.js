@@ -12,6 +12,7 @@
 //   label      Its description on the screen.
 //   owner      The person who made it. The entry waits while someone else is signed in.
 //   stamp      The moment at which it was made; see clock.js. This later becomes `madeAt`.
+//   doubtMs    It may have been made this much earlier, because the device's clock was set.
 //   status     "waiting", and then "booked" or "held". A held entry was refused, and stays on the
 //              screen with its `problem` until a person deals with it.
 //   notBefore  The cluster time until which the server has postponed it.
@@ -134,7 +135,8 @@ class Queue {
   async advance(entry) {
     if (entry.madeAt === undefined) return this.settleTimes();
     if (entry.steps.length) return this.completeLines(entry);
-    const response = await post(entry.url, withFields(entry.fields, { ...entry.fixed, made_at: entry.madeAt }));
+    const time = { made_at: entry.madeAt, doubt_ms: entry.doubtMs || 0 };
+    const response = await post(entry.url, withFields(entry.fields, { ...entry.fixed, ...time }));
     if (!response) return false;
     this.recordOutcome(entry, response);
     return true;
@@ -147,7 +149,11 @@ class Queue {
       const { view } = await load(`${document.body.dataset.root}ui/scan`, {}, TIMEOUT_MS);
       if (!view) return false;
     }
-    for (const entry of undated) entry.madeAt = clock.timeOf(entry.stamp);
+    for (const entry of undated) {
+      const times = clock.timesOf(entry.stamp).map(Math.ceil);
+      entry.madeAt = Math.max(...times);
+      entry.doubtMs = entry.madeAt - Math.min(...times);
+    }
     return true;
   }
 
@@ -176,6 +182,9 @@ class Queue {
       entry.problem = page.getElementById("recount")?.textContent;
       if (entry.type === "count") this.remove(entry); // The stocktake's table shows it.
       this.onOutcome(entry, response);
+    } else if (page.getElementById("overlap-warning")) {
+      this.warnOnce(page.getElementById("problem").textContent, entry);
+      entry.fixed.other_shelf = "yes"; // The entry is still waiting, and is sent again.
     } else {
       // The server replaces the key if an earlier version of the list has used it.
       const form = page.getElementById("draft");
@@ -184,16 +193,35 @@ class Queue {
     }
   }
 
+  // Lists a warning beside the refused counts. Each scan of an item may get the same one.
+  warnOnce(problem, { label }) {
+    if (this.own("count").some((entry) => entry.problem === problem)) return;
+    this.add({ type: "count", status: "held", madeAt: null, label, problem });
+    beep();
+  }
+
   // Marks an entry as refused, and keeps the remedies that the response offers for a count.
   hold(entry, response) {
     const { page } = response;
     entry.status = "held";
     entry.problem = page.getElementById("problem")?.textContent;
     entry.link = page.getElementById("assign")?.getAttribute("href");
+    entry.mayBeOtherShelf = Boolean(page.getElementById("overlap-question"));
     const checkbox = page.querySelector("#scan [name=confirmed]");
     entry.question = checkbox && { quantity: checkbox.value, answer: checkbox.parentElement.textContent.trim() };
     beep();
     this.onOutcome(entry, response);
+  }
+
+  // Sends the held scans of one code again, because the newer total did not include their shelf.
+  addAsOtherShelf({ stocktake, fields }) {
+    for (const entry of this.own("count")) {
+      if (!entry.mayBeOtherShelf || entry.stocktake !== stocktake || entry.fields !== fields) continue;
+      entry.fixed.other_shelf = "yes";
+      entry.status = "waiting";
+    }
+    this.save();
+    this.send();
   }
 
   // Sends a held count again with its original time, now that a person has confirmed its quantity.

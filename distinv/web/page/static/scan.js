@@ -210,10 +210,10 @@ class ScanScreen {
   }
 
   // Makes a list the draft. Its settings appear at once, and its lines when the server answers.
-  open({ fields, steps, lines = [], madeAt }) {
+  open({ fields, steps, lines = [], madeAt, doubtMs }) {
     this.clearLines();
     this.showSettings(fields);
-    this.draft = { fields, steps: [{ isRestore: true }, ...steps], lines, madeAt };
+    this.draft = { fields, steps: [{ isRestore: true }, ...steps], lines, madeAt, doubtMs };
     this.isShown = false;
   }
 
@@ -261,6 +261,7 @@ class ScanScreen {
       lines: draft.lines,
       label: this.describe(settings),
       madeAt: draft.madeAt,
+      doubtMs: draft.doubtMs,
     };
   }
 

@@ -1,0 +1,193 @@
+"""Checks of a stocktake scan or total that waited in the browser while others kept counting.
+
+Scans add up in any order. A total, however, must not replace newer scans, and already includes the
+units of older ones, unless those are on another shelf.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from attrs import frozen
+
+from distinv.api.backend import backend_of
+from distinv.api.query_builders import command_at, history
+from distinv.inventory.protocol.commands import Kind
+from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.history import Effect
+from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
+from distinv.model import datetime_of
+from distinv.web.page import queued
+from distinv.web.page.language import FormError
+from distinv.web.page.visit import Visit
+from distinv.wire.versions import Since
+
+# The reasons of the page's commands. The history does not otherwise tell adding from replacing.
+SCAN = "scan"
+TOTAL = "total"
+_HISTORY_ROWS = 1_000
+
+
+class Overlap(FormError):
+    """A newer figure may include a scan's unit. With the field `other_shelf`, it is added anyway.
+
+    If this is only a warning, the browser keeps the message and adds that field without asking. The
+    warning precedes the command so that a lost response cannot lose it.
+    """
+
+    def __init__(self, message: str, *, is_warning: bool) -> None:
+        super().__init__(message)
+        self.is_warning = is_warning
+
+
+@frozen
+class _Origin:
+    """The command that gave a line its time."""
+
+    reason: str
+    entered_at: datetime
+    counted: int
+    """The line's quantity after the command."""
+    began_line: bool
+    """False if the command may have added an earlier shelf to an existing line."""
+
+
+async def dated_line(visit: Visit, number: int, sku: str) -> CountLineRow | None:
+    """Return an item's line if it has a time. A line of protocol 2 has neither a seq nor a time."""
+    lines = await queued.dated_lines(visit.client, number)
+    return next((line for line in lines if line.sku == sku and line.seq), None)
+
+
+@frozen
+class QueuedCount:
+    """A quantity for the stocktake `number`, whose idempotency key the servers do not know."""
+
+    _visit: Visit
+    _number: int
+    _sku: str
+    _quantity: int
+    _is_total: bool
+    _earliest: datetime
+    _latest: datetime
+    """The bounds of the entry's time, which are equal unless the device's clock was set."""
+
+    async def check(self) -> bool:
+        """Return whether the entry must still be recorded. Raises FormError if that is unsafe."""
+        visit = self._visit
+        await self._check_doubt()
+        line = await dated_line(visit, self._number, self._sku)
+        if line is None:
+            return True
+        await self._check_age(line)
+        if visit.has_server_before(Since.ONE_COUNT_RULE):
+            return True  # Their lines have the time of arrival, so every line would seem newer.
+        after = self._earliest + queued.SAME_MOMENT
+        if datetime_of(line.time_us) > after:
+            return await self._check_against_newer(line)
+        if self._is_total and await self._has_scans_after(line, after):
+            raise FormError(self._counted_again())
+        return True
+
+    async def _check_doubt(self) -> None:
+        """Raise FormError if the stock moved between the entry's two possible times."""
+        if self._earliest == self._latest:
+            return
+        _ = self._visit.language
+        client = self._visit.client
+        count = await client.get_count(self._number)
+        entries = client.iter_ledger(sku=self._sku, location=count.location, since=self._earliest)
+        async for entry in entries:
+            if self._earliest < (entry.occurred_at or entry.at) <= self._latest:
+                raise FormError(
+                    _("The time of this entry is unknown, because the device’s clock was changed.")
+                )
+
+    async def _check_age(self, line: CountLineRow) -> None:
+        """Raise FormError if the line may already contain the entry, under a forgotten key."""
+        keys_kept_since = self._visit.now() - queued.AGE_MAX
+        if self._earliest >= keys_kept_since:
+            return
+        origin = await self._origin_of(line)
+        if origin is None or origin.entered_at < keys_kept_since:
+            raise queued.too_old(self._visit)
+
+    async def _check_against_newer(self, line: CountLineRow) -> bool:
+        """Like `check`, for a line that was counted entirely after the entry."""
+        _ = self._visit.language
+        if not self._is_total and self._quantity == 0:
+            return False  # "None found" would add nothing, but give the line an older time.
+        origin = await self._origin_of(line)
+        reason = origin.reason if origin else ""
+        if self._is_total:
+            if self._quantity == line.counted and reason != SCAN:
+                return False  # The newer total agrees.
+            raise FormError(self._counted_again())
+        if reason == SCAN or "other_shelf" in self._visit.form:
+            return True
+        if reason == TOTAL:
+            raise Overlap(self._counted_again(), is_warning=False)
+        # A file or another program recorded the line, either as a total or as one shelf.
+        warning = _(
+            "Your scans of {sku} add to a newer count. Check that no unit counts twice.",
+            sku=self._sku,
+        )
+        raise Overlap(warning, is_warning=True)
+
+    def _counted_again(self) -> str:
+        _ = self._visit.language
+        return _("Not counted: {sku} was counted again while this scan waited.", sku=self._sku)
+
+    async def _origin_of(self, line: CountLineRow) -> _Origin | None:
+        """Read the command at the line's seq. Returns None if it is archived or lost."""
+        page = await backend_of(self._visit.client).query(command_at(line.seq))
+        if not page.rows or page.rows[0].seq != line.seq:
+            return None
+        row = page.rows[0]
+        for effect in effects_of(row):
+            recorded = self._line_in(effect)
+            if recorded is None:
+                continue
+            reason = effect.about.reason
+            is_back_dated = recorded.time_us < row.time_us
+            is_first_scan = reason == SCAN and recorded.counted == 1
+            began_line = reason == TOTAL or is_first_scan or not is_back_dated
+            return _Origin(reason, datetime_of(row.time_us), recorded.counted, began_line)
+        return None
+
+    async def _has_scans_after(self, line: CountLineRow, time: datetime) -> bool:
+        """Search the history for later additions to a line, which has only its first scan's time.
+
+        A busy shop has a long history, so the search ends once it has seen all the line's units.
+        """
+        client = self._visit.client
+        origin = await self._origin_of(line)
+        if origin is not None and origin.began_line:
+            if origin.counted == line.counted:
+                return False
+            position = (line.seq, 0)
+        else:
+            earlier = await client.ledger(until=time, newest_first=True, limit=1)
+            position = (earlier.items[0].seq if earlier.items else line.seq, 0)
+        while True:
+            page = await backend_of(client).query(history(position, _HISTORY_ROWS))
+            for row in page.rows:
+                for effect in effects_of(row):
+                    recorded = self._line_in(effect)
+                    if recorded is None:
+                        continue
+                    if datetime_of(effect.about.occurred_at_us or row.time_us) > time:
+                        return True
+                    if recorded.seq == line.seq and recorded.counted == line.counted:
+                        return False
+            if not page.rows or page.rows[-1].seq >= page.seq:
+                return False
+            position = page.end
+
+    def _line_in(self, effect: Effect) -> CountLineRow | None:
+        """Return the entry's line as an effect left it, or None if the effect did not record it."""
+        count = effect.subject
+        if effect.kind != Kind.RECORD_COUNT or not isinstance(count, CountRow):
+            return None
+        if count.id != self._number:
+            return None
+        return next((line for line in count.lines if line.sku == self._sku), None)
