@@ -169,7 +169,7 @@ class Shop:
             self._app = make_app(
                 web_client, open_client=lambda key: self.cluster.client(None, key=key), stock=stock
             )
-            self.url = f"http://127.0.0.1:{await enter(served(self))}"
+            self.url = f"http://127.0.0.1:{await enter(served(self, lifetime_s=600))}"
             yield
 
     async def __call__(self, scope, receive, send):

@@ -16,11 +16,11 @@ from distinv.web.protocol import HttpProtocol
 
 
 @asynccontextmanager
-async def served(app: Any) -> AsyncIterator[int]:
+async def served(app: Any, *, lifetime_s=60) -> AsyncIterator[int]:
     """Serve `app` on a loopback port, and yield the port."""
     config = uvicorn.Config(app, http=HttpProtocol, ws="none", log_config=None, proxy_headers=False)
     server = uvicorn.Server(config)
-    with socket.create_server(("127.0.0.1", 0)) as listening, anyio.fail_after(60):
+    with socket.create_server(("127.0.0.1", 0)) as listening, anyio.fail_after(lifetime_s):
         config.load()
         server.lifespan = config.lifespan_class(config)
         await server.startup([listening])

@@ -10,6 +10,7 @@ Set DISTINV_PAGE_DAYS to run more days. With `-s`, the output ends with a summar
 from __future__ import annotations
 
 import os
+import re
 from collections import Counter
 from random import Random
 
@@ -45,7 +46,7 @@ class Day:
             shop.stock_up(quantities, location=location)
             self.shelf.update({(sku, location): units for sku, units in quantities.items()})
         self.stocktake = shop.client.open_count()
-        self.counted = set()
+        self.counted = Counter()
         self.phones = [shop.phone("/ui/scan"), shop.phone(f"/ui/stocktake?id={self.stocktake.id}")]
 
     def run(self):
@@ -116,7 +117,7 @@ class Day:
         sku = self.random.choice(SKUS)
         units = self.after_theft(sku)
         is_total = sku in self.counted or not units or self.random.random() < 0.3
-        self.counted.add(sku)
+        self.counted[sku] += 1
         if is_total:
             phone.count_total(sku, units)
         else:
@@ -215,8 +216,10 @@ def test_random_day_ends_at_the_shelf_or_with_a_refusal(browser, summary, seed):
     story = "\n".join([*day.diary, *refusals])
     for text in refusals:
         assert any(reason in text for reason in JUSTIFIED_REFUSALS), story
+        if "was counted again" in text:
+            assert any(day.counted[sku] > 1 for sku in SKUS if sku in text), story
     # A refusal excuses only the items that it names, and none if a newer count has replaced it.
-    excuses = [text for text in refusals if "was counted again" not in text]
+    excuses = [text for text in refusals if not re.search("was counted again|is superseded", text)]
     for sku in wrong_skus:
         assert any(sku in text for text in excuses), f"{sku} is silently wrong:\n{story}"
     reasons = [reason for reason in JUSTIFIED_REFUSALS if reason in " ".join(refusals)]
