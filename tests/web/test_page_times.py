@@ -169,6 +169,11 @@ async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypa
     assert history.call_count == 1
 
 
+async def test_tab_of_release_0_4_is_told_to_reload_for_none_found(shop):
+    await shop.client.open_count()
+    assert b"Reload the page" in (await shop.post(COUNT, action="scan", code="")).body
+
+
 async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):
     monkeypatch.setattr(Visit, "has_server_before", lambda *_: True)
     await shop.client.open_count()

@@ -145,6 +145,8 @@ async def change(visit: Visit) -> Response:
                 await counting.add(visit, number, sku, 0)
             else:
                 code = form.get("code", "")
+                if not code:  # "None found" sends this in a tab that still runs the script of 0.4.
+                    raise FormError(_("Invalid form data. Reload the page."))
                 sku = scanned_sku(visit, code) or ""
                 if not sku:
                     unknown_code = code.strip()
