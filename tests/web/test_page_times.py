@@ -174,6 +174,12 @@ async def test_tab_of_release_0_4_is_told_to_reload_for_none_found(shop):
     assert b"Reload the page" in (await shop.post(COUNT, action="scan", code="")).body
 
 
+async def test_overtaken_scan_learns_that_its_stocktake_is_closed(shop):
+    made_at = await stamp(shop)
+    await count(shop, "applied", 4)
+    assert b"stocktake is closed" in (await shop.post(COUNT, code="MUG", made_at=made_at)).body
+
+
 async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):
     monkeypatch.setattr(Visit, "has_server_before", lambda *_: True)
     await shop.client.open_count()

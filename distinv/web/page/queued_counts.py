@@ -124,6 +124,9 @@ class QueuedCount:
             raise FormError(self._counted_again())
         if reason == SCAN or "other_shelf" in self._visit.form:
             return True
+        count = await self._visit.client.get_count(self._number)
+        if count.state != "open":
+            return True  # The servers reject the scan, with a more useful message.
         if reason == TOTAL:
             raise Overlap(self._counted_again(), is_warning=False)
         # A file or another program recorded the line, either as a total or as one shelf.

@@ -65,7 +65,6 @@ async def stocktake(
     visit: Visit, unknown_code: str = "", overlap: Overlap | None = None
 ) -> Response:
     """Show the counted lines, the items that are not counted yet, or the review before applying."""
-    _ = visit.language
     copy = visit.stock.copy
     show = visit.query.get("show", "")
     if show == "review":
@@ -82,8 +81,6 @@ async def stocktake(
         visit.fail(error)
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     may_count = count.state == "open" and visit.may("count", [count.location])
-    if overlap and count.state != "open":  # Nothing can be added any more.
-        visit.fail(FormError(_("This stocktake is closed.")))
     differences = [line for line in count.lines if line.variance and not line.superseded]
     uncounted = _uncounted(visit, count)
     rows: list[CountLine] | list[str]
