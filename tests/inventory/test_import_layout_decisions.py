@@ -108,7 +108,7 @@ def test_contradiction_is_asked_about_once(
 @pytest.mark.parametrize(
     ("first", "options", "second"),
     [
-        (PACKS(6), {"columns": {"Pack size": ""}}, PACKS(12)),
+        ("SKU,Qty,Depot\nCUP,1,north", {"columns": {"Depot": ""}}, "SKU,Qty,Depot\nCUP,1,south"),
         (CUPS, {}, "SKU,Qty,Price,Description\nCUP,1,4.50,Blue cup"),
         (CUPS, AT_NORTH, f"Delivery from south\n{CUPS}"),
         (f"north\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"north\n{CUPS}"),
@@ -226,3 +226,18 @@ def test_word_in_every_order_is_not_taken_for_free_text(job: Job) -> None:
     job.run("Order,SKU,Qty,Ziel\n1,CUP,1,hq\n2,CUP,1,hq", "orders")
     with pytest.raises(AnswerNeeded, match="north"):
         job.run("Order,SKU,Qty,Ziel\n3,CUP,1,hq\n4,CUP,1,north", "orders")
+
+
+@pytest.mark.parametrize(
+    ("heading", "first", "second"), [("Pack size", 1, 12), ("Where", "main", "north")]
+)
+def test_old_layout_asks_once_about_a_column_that_may_have_been_uniform(
+    job: Job, heading: str, first: object, second: object
+) -> None:
+    start = f"SKU,Qty,{heading}\nCUP,1,"
+    job.run(f"{start}{first}")
+    job.forget_origins()
+    with pytest.raises(AnswerNeeded):
+        job.run(f"{start}{second}")
+    job.run(f"{start}{second}", columns={heading: ""})
+    job.run(f"{start}{second}")

@@ -5,6 +5,7 @@ The origin of each `ignore` decides what follows from a doubt:
 - A decision is never doubted.
 - A guess raises the question that an import without a layout would raise.
 - An entry of unknown origin may be the answer to that very question, so the doubt becomes a note.
+  It is still asked once if the lines would get the wrong sign, pack size or location.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import READERS_MAX, Table
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.evidence import Evidence
-from distinv.files.suggesting.headings import direction_of
+from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.statuses import meaning_of
 from distinv.files.suggesting.summaries import ColumnSummary
 from distinv.files.suggesting.systems import System
@@ -103,7 +104,7 @@ class IgnoredColumns:
         return questions
 
     def _must_ask(self, question: Question) -> bool:
-        """Return whether nobody can have answered this question about a column before."""
+        """Return whether a doubt about a column stops the import, instead of becoming a note."""
         layout = self._table.layout
         offered: dict[str, str] = question.answers[0].options.get("columns", {})
         # A question between two columns has their role as its subject, and offers the unread first.
@@ -118,7 +119,13 @@ class IgnoredColumns:
             return False
         if label is None:  # Layouts without origins do not list an answer about a nameless column.
             return any(entry.startswith("columns.") for entry in layout.guessed)
-        return column is not None and _reverses_lines(column, layout.kind)
+        if column is None:
+            return False
+        if offered.get(heading) == "pack_size":
+            return True  # Sizes that were all 1 left the same entry as an answer does.
+        if offered.get(heading) == "location":
+            return _may_have_held_one_location(column, self._table)
+        return _reverses_lines(column, layout.kind)
 
 
 def _doubting_reader(reader: RowReader) -> RowReader:
@@ -138,11 +145,24 @@ def _names_location_by_chance(column: ColumnSummary, table: Table) -> bool:
     """
     if not column.has_few_values:
         return True
-    locations = set(map(folded, table.locations))
-    if locations.issuperset(map(folded, column.words)):
+    if _has_only_locations(column, table):
         return column.is_descriptive and column.rows == 1
     # Orders describe their customers under all sorts of headings.
     return column.is_descriptive or table.kind == "orders"
+
+
+def _may_have_held_one_location(column: ColumnSummary, table: Table) -> bool:
+    """Return whether a column of locations may be ignored only because it was once all `main`."""
+    if matches("location", column.label):
+        return False  # A guess reads such a heading, so a person has ignored it.
+    if column.is_descriptive or table.location or column.heading_for("location"):
+        return False
+    return _has_only_locations(column, table)
+
+
+def _has_only_locations(column: ColumnSummary, table: Table) -> bool:
+    words = set(map(folded, column.words))
+    return bool(words) and words <= set(map(folded, table.locations))
 
 
 def _reverses_lines(column: ColumnSummary, kind: str) -> bool:
