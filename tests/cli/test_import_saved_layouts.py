@@ -212,3 +212,15 @@ def test_remembered_job_takes_a_new_decimal_mark_from_the_prices(run, store):
     run("Teil;Qty;Price\nMUG;1;4,50\n", "set --remember acme --map Teil=sku")
     ran = run("Teil;Qty;Price\nMUG;2,000;4.50\n", "set --remember acme")
     assert (ran.status, mugs(store)) == (0, 2000)
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "other"),
+    [
+        ("Code,Qty,Price,Name,Depot\nCUP,1,2,Cup,north\n", "Item no,Qty,Price,Name\nMUG,5,2,Mug\n"),
+        ("Code,Qty,Status\nCUP,1,delivered\n", "Code,Qty\nMUG,5\n"),
+    ],
+)
+def test_similar_file_of_another_supplier_is_not_stopped(run, store, confirmed, other):
+    assert run(confirmed, "receive", "y").status == 0
+    assert (run(other, "receive").status, mugs(store)) == (0, 105)

@@ -34,11 +34,25 @@ def similarity(saved: Layout, suggested: Layout) -> float:
     shared = roles_in(saved, suggested.columns)
     if len(shared) < 2 or not saved.heading_row:
         return 0  # Almost all files share one heading, or the names of numbered columns.
+    if _is_from_another_source(saved, suggested):
+        return 0
     share = len(shared) / (len(saved.columns) + len(suggested.columns) - len(shared))
     essential = {label for label, role in saved.columns.items() if role not in DESCRIPTIVE_ROLES}
     if share >= 0.5 or essential <= shared.keys():
         return share
     return 0
+
+
+def _is_from_another_source(saved: Layout, suggested: Layout) -> bool:
+    """Return whether a file names its SKUs otherwise, and also lacks a column that was read.
+
+    A changed export rarely does both. Any further new heading may be that column, renamed.
+    """
+    known = roles_in(suggested, saved.columns)
+    new_roles = [role for label, role in suggested.columns.items() if label not in known]
+    present = roles_in(saved, suggested.columns)
+    absent_roles = {role for label, role in saved.columns.items() if label not in present}
+    return new_roles == ["sku"] and absent_roles - DESCRIPTIVE_ROLES > {"sku"}
 
 
 def disputed_columns(saved: Layout, suggested: Layout) -> list[str]:
@@ -55,6 +69,8 @@ def lost_columns(saved: Layout, suggested: Layout) -> list[str]:
     """Return the saved headings that affect the stock, but are gone and have no replacement."""
     present = roles_in(saved, suggested.columns)
     dispensable_roles = DESCRIPTIVE_ROLES | set(suggested.columns.values())
+    if saved.kind == "receive" and set(saved.statuses.values()) == {"in"}:
+        dispensable_roles |= {"direction", "status"}  # No word there has ever excluded a line.
     tested = {label for rule in saved.skip for label in rule.headings}
     lost = []
     for label, role in saved.columns.items():
