@@ -103,6 +103,12 @@ distinv/core/pacing.py
  3. A leader that stops sends everything first.
     core/test_pacing.py::test_stopping_leader_sends_the_held_entries
 
+distinv/files/booking/marks.py
+ 1. Only the importer's own commands have marks.
+    inventory/test_import_marks.py::test_note_of_a_return_does_not_restock_it_twice
+ 2. A row's text is never read as a fact.
+    inventory/test_import_marks.py::test_note_does_not_give_an_order_a_day
+
 distinv/inventory/database/table.py
  1. A read returns exactly the written rows, or raises StoreDamaged.
     inventory/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes

@@ -10,7 +10,7 @@ _AIM_PREFIX = re.compile(r"^\][A-Za-z][0-9]")
 _ELEMENT = re.compile(r"(?:^01|\x1d01|\(01\) ?)([0-9]{14})(?=$|[\x1d( ]|[0-9]{2}.)")
 _DIGITAL_LINK = re.compile(r"(?i)https?://[^?#]+?/(?:01|gtin)/([0-9]{8,14})(?:$|[/?#])")
 _DIGITAL_LINK_ATTRIBUTE = re.compile(
-    r"(?i)https?://[^?#]+?/[0-9]{2,4}/[^/?#]++\?(?:[^&#]*+&)*?01=([0-9]{14})(?:$|[&#])"
+    r"(?i)https?://[^?#]+?/[0-9]{2,4}/[^/?#]++\?(?:[^&#]*+&)*?(?:01)=([0-9]{14})(?:$|[&#])"
 )
 """Matches a link whose path has another element, such as a pallet's SSCC, and its query a GTIN."""
 _GS1_AIM_PREFIX = re.compile(r"^\](?:C1|d[25]|e[0-2]|J1|Q[34])")

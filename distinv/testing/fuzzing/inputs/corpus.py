@@ -214,6 +214,7 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.resolve("order-7"),
         query_builders.history((3, 0), 10),
         query_builders.unknown(["apple", "nothing"], ["main"]),
+        query_builders.latest_counts([("apple", "main")]),
     ]
 
 
