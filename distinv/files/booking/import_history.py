@@ -162,7 +162,10 @@ class ImportHistory:
             run.exchanges.add(seq)
 
     def _update_catalog(self, effect: Effect) -> None:
-        """Track the items and reorder points, and notice when a moved item changes its unit."""
+        """Track the items and reorder points, and notice when a moved item changes its unit.
+
+        The import's quantities are in the earlier unit, so an undo must not take them back.
+        """
         if isinstance(effect.subject, ThresholdRow):
             self.points[effect.subject.sku] = effect.subject.reorder_point
         if effect.item is None:

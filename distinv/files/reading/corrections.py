@@ -166,6 +166,7 @@ class Corrections:
         if str(cell).strip():
             self._filled.add("direction")
         if is_signed and (when_negative := self._given.get(word.casefold() + SIGNED)):
+            # This answer is only for negative lines, so it is not recorded as the word's meaning.
             return self._meaning("direction", cell, default=when_negative)
         meaning = self._meaning("direction", cell, default=self._guess(str(cell)))
         if len(self.directions) < _DIRECTIONS_MAX:

@@ -266,7 +266,11 @@ def _with_defaults(about: Metadata, common: Metadata) -> Metadata:
 
 
 def _merged(build: _Build, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    """Merge adjacent rows with the same metadata into one operation."""
+    """Merge adjacent rows with the same metadata into one operation, to keep the command small.
+
+    Only adjacent rows are merged, because movements must apply in the order of the file. Lines
+    name their own location only if the operation's location does not cover them all.
+    """
     ops: list[Op] = []
     for about, group in groupby(rows, attrgetter("about")):
         group_rows = list(group)

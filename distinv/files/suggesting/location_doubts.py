@@ -92,7 +92,8 @@ def _location_names(column: ColumnSummary, file: FileSummary) -> list[str]:
     existing = set(map(folded, file.branches))
     names = [word for word in column.words if folded(word) in existing]
     if column.is_descriptive and names != column.words:
-        names = []  # A category may have the name of a location, so the spelling must agree.
+        # Under a heading such as `Category`, some words may resemble a location by accident.
+        names = []
     names += column.locations
     if column.topic != "place":  # Any number could equal the name of a numbered location.
         names = [name for name in names if number_of(name) is None]
