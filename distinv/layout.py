@@ -13,6 +13,7 @@ from typing import Any, Literal, TypeAlias
 from attrs import asdict, evolve, field, fields_dict, frozen
 
 from distinv._util.messages import Message, text_of
+from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidRequest, StorageError
 
 IGNORE = "ignore"
@@ -332,3 +333,6 @@ def _toml(value: object) -> str:
     # JSON's scalars and lists are valid TOML, except for DEL and lone surrogates.
     text = json.dumps(value, ensure_ascii=False).replace("\x7f", r"\u007f")
     return text.encode(errors="replace").decode()
+
+
+load_older_pickles(globals())
