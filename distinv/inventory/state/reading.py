@@ -353,10 +353,12 @@ class Reader:
     def latest_counts(self, query: LatestCountsQuery) -> LatestCounts:
         """Return each level's applied count, unless an open stocktake has a later line for it."""
         latest: dict[tuple[str, str], LatestCountRow] = {}
-        for key in query.keys:
-            last = self._tables.last_counts.get(key)
-            if last is not None:
-                latest[key] = LatestCountRow(*key, last.time_us, last.applied_seq)
+        (schema,) = self._tables.database.execute("PRAGMA user_version").fetchone()
+        if schema >= 5:  # Older stores have no table of counts, which is not damage.
+            for key in query.keys:
+                last = self._tables.last_counts.get(key)
+                if last is not None:
+                    latest[key] = LatestCountRow(*key, last.time_us, last.applied_seq)
         wanted = frozenset(query.keys)
         for stocktake in self._tables.counts.live.values():
             for line in stocktake.lines:
