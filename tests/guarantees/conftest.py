@@ -20,8 +20,10 @@ import pytest
 from machinery.disk import Disk
 from machinery.shops import ClusterShop, Shop, StoreShop
 from machinery.tills import insist_on_borrowing, observe_callers
-from machinery.ways import BLOCKING_CLIENTS, EVERY_WAY
+from machinery.ways import BLOCKING_CLIENTS, EVERY_WAY, SOON
 
+from distinv.client.retries import Backoff
+from distinv.config import SECOND
 from distinv.runtime.storage_thread import StorageInline
 from distinv.testing import jumping_clock
 from distinv.testing.clock import loop_time
@@ -65,6 +67,17 @@ def server_count() -> int:
 def election() -> Any:
     """The servers' election. A test overrides it with a parameter."""
     return "bully"
+
+
+@pytest.fixture
+def no_retry_at_the_deadline(way: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a blocking client back off for longer than `SOON`.
+
+    If a retry is in flight at a call's deadline, the outcome is rightly unknown. The seed decides
+    that for the other clients, but for a blocking client it depends on how threads are scheduled.
+    """
+    if way in BLOCKING_CLIENTS:
+        monkeypatch.setattr(Backoff, "pause_us", lambda _: int(1.5 * SOON * SECOND))
 
 
 @pytest.fixture

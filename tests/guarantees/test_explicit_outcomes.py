@@ -40,6 +40,7 @@ async def test_command_without_the_right_is_refused(shop):
 
 
 @through(*CLUSTERS)
+@pytest.mark.usefixtures("no_retry_at_the_deadline")
 async def test_unavailable_command_is_never_applied(shop):
     await shop.lose_quorum()
 
