@@ -62,7 +62,10 @@ def find_columns(chosen: Columns, locations: Sequence[str], *, create: bool) -> 
 
 
 def system_of(headings: Sequence[object]) -> System | None:
-    """Return the shop system that wrote these headings, or None."""
+    """Return the shop system that wrote these headings, or None.
+
+    A known export needs no guessing: its format says which of several quantities is the stock.
+    """
     names = set(map(heading_of, headings))
     return next((system for system in systems() if system.wrote(names)), None)
 
@@ -111,7 +114,10 @@ def _open_roles(columns: Columns) -> list[str]:
 
 
 def _positions_for(role: str, columns: Columns) -> list[int]:
-    """Return the unused columns that match a role best. A plain quantity can be the stock too."""
+    """Return the unused columns that match a role best. A plain quantity can be the stock too.
+
+    A stock list may just say `Qty`, but a `Difference` must never overwrite the stock.
+    """
     free = {position: columns.headings[position] for position in columns.unused}
     found = _best_matches(role, free)
     if found or role != "on_hand":
@@ -126,7 +132,10 @@ def _positions_for(role: str, columns: Columns) -> list[int]:
 
 
 def _best_matches(role: str, free: Mapping[int, str]) -> list[int]:
-    """Return the positions of the headings in the role's most preferred group that has any."""
+    """Return the positions of the headings in the role's most preferred group that has any.
+
+    The groups rank the headings, so that `Item code` wins over `EAN` without a question.
+    """
     exact = _headed_exactly(role, free)
     if role == "cancelled":  # Any heading such as `Cancelled on` or `Voided` is as good.
         exact = [position for position in free if meaning_of_flag(free[position]) == role]
@@ -142,6 +151,7 @@ def _best_matches(role: str, free: Mapping[int, str]) -> list[int]:
 
 
 def _headed_exactly(name: str, headings: Mapping[int, str]) -> list[int]:
+    """Find a heading without normalizing it, so that `Référence` is not `reference`."""
     return [position for position, heading in headings.items() if heading.strip().lower() == name]
 
 
@@ -155,7 +165,10 @@ def _spellings(heading: str, role: str) -> set[str]:
 
 
 def _add_german_order_number(columns: Columns) -> None:
-    """Read `Bestellnummer` as the order's number, if it cannot be the article's number here."""
+    """Read `Bestellnummer` as the order's number, if it cannot be the article's number here.
+
+    German uses the word for both. Only a separate column of SKUs rules out the article.
+    """
     found = [position for position, name in columns.rest.items() if name == "bestellnummer"]
     if len(found) == 1 and "reference" in columns.missing and "sku" in columns.cells:
         columns.assign("reference", found[0])
@@ -197,7 +210,10 @@ def _location_columns(
 def _stock_of_existing_locations(
     columns: Columns, labels: Mapping[int, str], locations: Sequence[str]
 ) -> dict[int, str]:
-    """Return the location of each heading such as `Stock North`, or nothing if that is unsafe."""
+    """Return the location of each heading such as `Stock North`, or nothing if that is unsafe.
+
+    Of `Stock North` and `Qty North`, either could be meant, so two for one location are unsafe.
+    """
     if any(matches("location", name) for name in columns.rest.values()):
         return {}  # Each line names its own location.
     found = {}
@@ -209,7 +225,10 @@ def _stock_of_existing_locations(
 
 
 def _plain_quantity(columns: Columns) -> str:
-    """Return the label of the first unused column such as `Stock` or `Qty`, or else ""."""
+    """Return the label of the first unused column such as `Stock` or `Qty`, or else "".
+
+    Beside a column that is named after a location, either of the two could be the stock to read.
+    """
     for position, name in columns.rest.items():
         if matches("on_hand", name) or matches("quantity", name):
             return columns.label(position)
@@ -234,7 +253,10 @@ def _ask_which_stock(plain: str, placed: str, location: str) -> Question:
 
 
 def _ask_about_new_locations(location: str, labels: Sequence[str]) -> Question:
-    """Ask whether the unknown headings beside that of an existing location are locations too."""
+    """Ask whether the unknown headings beside that of an existing location are locations too.
+
+    `South` beside `North` may be a new branch whose stock would be lost, or an unrelated figure.
+    """
     text = Message(
         "column {location!r} is named after a location, but these columns match no location: "
         "{labels:.200}",
@@ -270,7 +292,10 @@ def _add_system(columns: Columns, system: System, locations: Sequence[str]) -> N
 
 
 def _system_positions(columns: Columns, system: System) -> dict[str, tuple[int, ...]]:
-    """Return the positions of the user's roles, and of the system's columns that those leave."""
+    """Return the positions of the user's roles, and of the system's columns that those leave.
+
+    A user's choice replaces the system's column, except in roles such as `status`, where all count.
+    """
     first_positions = {heading: position for position, heading in reversed(columns.rest.items())}
     positions_by_name = dict(columns.cells)
     for name, headings in system.columns.items():
@@ -310,7 +335,10 @@ def _add_system_locations(
 def _system_locations(
     columns: Columns, free: Sequence[int], system: System, locations: Sequence[str]
 ) -> Iterator[tuple[str, int]]:
-    """Yield the location and position of each column of stock. Existing spellings are kept."""
+    """Yield the location and position of each column of stock. Existing spellings are kept.
+
+    `inventory_harbour` must reach the existing `Harbour`, and not create a second location.
+    """
     existing = {heading_of(location): location for location in locations}
     names = {position: heading_of(columns.headings[position]) for position in free}
     for prefix in system.by_location:

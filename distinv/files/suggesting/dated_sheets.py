@@ -29,7 +29,10 @@ def other_periods(path: Path, sheet: str) -> tuple[str, ...]:
 
 
 def is_later(name: str, sheet: str, in_workbook: list[str]) -> bool:
-    """Return whether `name` follows `sheet`, by its one number or else by the order of the tabs."""
+    """Return whether `name` follows `sheet`, by its one number or else by the order of the tabs.
+
+    A layout that names `Week 1` must not book that sheet again once `Week 2` has appeared.
+    """
     numbers = re.findall(r"[0-9]+", name)
     own_numbers = re.findall(r"[0-9]+", sheet)
     if len(numbers) == len(own_numbers) == 1 and numbers != own_numbers:
@@ -38,7 +41,10 @@ def is_later(name: str, sheet: str, in_workbook: list[str]) -> bool:
 
 
 def _pattern_of(sheet: str) -> list[str]:
-    """Return the words of a name with `#` for each number and month, or [] if it has no period."""
+    """Return the words of a name with `#` for each number and month, or [] if it has no period.
+
+    `Week 1` and `Week 2` get the same pattern, which shows that they belong to one series.
+    """
     name = sheet.casefold()
     words = re.findall(r"\d+|[^\W\d_]+", name)
     if not _NUMBERED_PERIOD.search(name) and not any(map(_is_month, words)):

@@ -70,4 +70,5 @@ def _opposite_of_approval(column: ColumnSummary) -> str | None:
 
 
 def _is_approval(text: str) -> bool:
+    """Return whether a text is like "OK" or "passed", which shows that goods were inspected."""
     return bool(_APPROVAL.fullmatch(heading_of(text)))

@@ -105,7 +105,10 @@ def draft(
 def roles_by_heading(
     headings: Sequence[str], kind: str, locations: Sequence[str]
 ) -> dict[str, str]:
-    """Return the roles that headings alone suggest. An ambiguous heading gets the role ""."""
+    """Return the roles that headings alone suggest. An ambiguous heading gets the role "".
+
+    This needs no rows and asks nothing, so it can propose roles for headings that a layout lacks.
+    """
     wanted = _wanted_by(kind)
     roles: dict[str, str] = {}
     while True:  # Each round sets aside the ambiguous headings, so that the others get a role.
@@ -148,7 +151,10 @@ def _read_rows(table: Table) -> None:
 
 
 def _heading_questions(table: GuessedTable) -> list[Question]:
-    """Return what an unattended import would ask about the headings."""
+    """Return what an unattended import would ask about the headings.
+
+    A draft silently took the first answers to get this far, so the person has yet to see them.
+    """
     if table.is_json:  # Two keys compete only if one object has both.
         rows = islice(table.source(0, 0), _SAMPLED_ROWS)
         heading_sets = list(dict.fromkeys(tuple(row.cells) for row in rows))

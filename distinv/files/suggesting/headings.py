@@ -152,7 +152,10 @@ LOTS = words_of(
 
 
 def is_free(name: str) -> bool:
-    """Return whether a normalized heading could be the name of a new location."""
+    """Return whether a normalized heading could be the name of a new location.
+
+    In a file with a column per location, `Price` or `Name` must not become a location too.
+    """
     if not name or name in NO_LOCATION:
         return False
     # A location may well be called "Shop" or "Warehouse".
@@ -183,7 +186,10 @@ OUTWARD = words_of(
 
 
 def direction_of(value: object) -> str | None:
-    """Return `in` or `out` for a known direction, or else None."""
+    """Return `in` or `out` for a known direction, or else None.
+
+    Many programs write every quantity as positive, and a word such as "issue" in place of a minus.
+    """
     text = str(value).strip()
     if text in ("1", "+1"):
         return "in"
