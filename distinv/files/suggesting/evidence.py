@@ -100,7 +100,10 @@ class Evidence:
         return self._columns.get(label)
 
     def status_words(self, label: str) -> list[str] | None:
-        """Return the words of an ignored column that holds the status of each line, or None."""
+        """Return the words of an ignored column that holds the status of each line, or None.
+
+        The saved layout lists these words, so that a new one in a later file raises a question.
+        """
         column = self._columns.get(label)
         if column is None:  # No row had an effect, so the heading alone decides.
             column = ColumnSummary(label, topic_of(label), self._table.columns)
@@ -123,6 +126,7 @@ class Evidence:
         )
 
     def _summarize_chunks(self) -> None:
+        """Summarize and drop the waiting rows, so that a large file is never held in memory."""
         for reader, chunk in self._chunks.items():
             self._summarize(reader, chunk)
         self._chunks.clear()
@@ -155,7 +159,10 @@ class Evidence:
                 self._table.number_format.note_prices([cells[position] for cells in chunk.cells])
 
     def _is_sellable(self, values: dict[str, Any], columns: Columns) -> bool:
-        """Return False for a row that goes to a location such as a quarantine."""
+        """Return False for a row that goes to a location such as a quarantine.
+
+        A mark such as "damaged" needs no question there, because those goods cannot be sold.
+        """
         if not self._unsellable:
             return True
         locations = list(columns.by_location) or [str(values.get("location", MAIN))]
@@ -182,7 +189,10 @@ class Evidence:
 
 
 def _sign_of(amount: str) -> int:
-    """Return -1, 0 or 1. A quantity that is blank or unreadable counts as positive."""
+    """Return -1, 0 or 1. A quantity that is blank or unreadable counts as positive.
+
+    The sign shows whether a word matters: "sale" beside -3 is harmless, but beside 3 it adds stock.
+    """
     if is_negative(amount):
         return -1
     return 0 if number_of(amount) == 0 else 1
@@ -191,7 +201,11 @@ def _sign_of(amount: str) -> int:
 def _compare_with_amounts(
     column: ColumnSummary, texts: Sequence[str], amounts: Sequence[str], signs: dict[str, int]
 ) -> None:
-    """Record the sign of the quantity beside each value, and whether a number differs from it."""
+    """Record the sign of the quantity beside each value, and whether a number differs from it.
+
+    Both avoid needless questions: "out" is harmless beside negative quantities, and so is a column
+    that only repeats the quantity.
+    """
     if not column.has_few_values and (column.differs or not column.numbers):
         return  # More rows would add nothing to the summary.
     distinct_pairs = dict.fromkeys(zip(texts, amounts, strict=True))
@@ -204,7 +218,10 @@ def _compare_with_amounts(
 
 
 def _measure_closeness(column: ColumnSummary, texts: Sequence[str], amounts: Sequence[str]) -> None:
-    """Compare each number with the quantity beside it. Equal pairs are parsed only once."""
+    """Compare each number with the quantity beside it. Equal pairs are parsed only once.
+
+    Numbers that stay near the quantity may be its correction, unlike prices or ids.
+    """
     for (text, amount), rows in Counter(zip(texts, amounts, strict=True)).items():
         number = number_of(text)
         if number is not None:
@@ -222,7 +239,10 @@ def _may_matter(column: ColumnSummary) -> bool:
 
 
 def _may_hold_skus(column: ColumnSummary) -> bool:
-    """Return whether a heading mentions a SKU, while the SKUs come from a vaguer heading."""
+    """Return whether a heading mentions a SKU, while the SKUs come from a vaguer heading.
+
+    If `Item` is read while `Shop SKU` is ignored, the stock may be booked under the wrong codes.
+    """
     name = heading_of(column.label)
     if "sku" not in name or _FOREIGN_CODE.search(name):
         return False

@@ -126,7 +126,10 @@ class GuessedTable(Table):
         return {labels[position]: roles[position] for position in order if position in roles}
 
     def _note_unconfirmed(self, columns: Columns, roles: Mapping[str, str]) -> None:
-        """Record the roles that neither the user, a known format nor the heading itself gives."""
+        """Record the roles that neither the user, a known format nor the heading itself gives.
+
+        These are the guesses that a person is shown, or is asked about if guessing is turned off.
+        """
         headings = columns.headings
         if not self.layout.heading_row:
             return
@@ -167,7 +170,11 @@ class GuessedTable(Table):
         return evolve(layout, columns=roles, statuses=statuses, free_text=tuple(free_text))
 
     def _is_free_text(self, label: str) -> bool:
-        """Return whether a column holds words that are not locations, as towns or names do."""
+        """Return whether a column holds words that are not locations, as towns or names do.
+
+        The layout records this, so that a customer's town in a later file is not taken for the
+        branch of the same name.
+        """
         if topic_of(label) == "place" or mentions_place(label):
             return False
         column = self._evidence.summary(label)
@@ -203,7 +210,10 @@ class GuessedTable(Table):
         return next(iter(self.find_columns([key]).cells), "")
 
     def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
-        """Note the keys around a JSON list, and return the values that apply to every row."""
+        """Note the keys around a JSON list, and return the values that apply to every row.
+
+        In `{"store": "north", "lines": [...]}`, every line belongs to north.
+        """
         mapped = self.options.columns or ()
         roles = {key: self._outer_role(key, value) for key, value in outer.items()}
         # The date around several receipts is that of the export.
@@ -316,7 +326,10 @@ class GuessedTable(Table):
         return self.find_columns(self.headings) if self.is_json else self.columns
 
     def _note_harmless_statuses(self, label: str) -> None:
-        """Keep the words of an ignored status column for the layout, and warn of an unknown one."""
+        """Keep the words of an ignored status column for the layout, and warn of an unknown one.
+
+        Today's lines may all be "received", but a new word in a later file must raise a question.
+        """
         words = self._evidence.status_words(label)
         if words is None:
             return
@@ -337,7 +350,10 @@ class GuessedTable(Table):
         return Question("column", label, text, answers)
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Read the whole file for a likelier column of SKUs. Return its heading, or else ""."""
+        """Read the whole file for a likelier column of SKUs. Return its heading, or else "".
+
+        If another column holds the existing SKUs, the guessed one would create duplicate items.
+        """
         rows = ((reader.columns, cells) for _, reader, cells, _ in self._lines())
         return column_with_skus(rows, skus, least, short_ids=short_ids)
 

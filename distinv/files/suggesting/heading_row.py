@@ -63,7 +63,10 @@ def find_heading_row(sources: Mapping[str, Rows], blank: GuessedTable) -> Guesse
 
 
 def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable | None:
-    """Try each of the first rows as the headings. Return the best table, or None if none works."""
+    """Try each of the first rows as the headings. Return the best table, or None if none works.
+
+    Reports often start with a title or a date, so the headings need not be in the first row.
+    """
     candidates = []
     errors_by_width: dict[int, InvalidRequest] = {}
     for name, source in sources.items():
@@ -110,7 +113,10 @@ def is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:
 
 
 def _all_have_quantities(rows: Iterable[CellRow]) -> bool:
-    """Return whether the first rows all have a number in a second cell."""
+    """Return whether the first rows all have a number in a second cell.
+
+    Lines that all look like `BOLT;30` show that the `;` is a separator, and no part of a SKU.
+    """
     first_rows = list(islice(rows, HEADING_ROWS))
     for row in first_rows:
         if len(row.cells) < 2 or number_of(row.cells[1]) is None:
@@ -146,6 +152,7 @@ def _as_scans(candidates: Sequence[_Candidate]) -> GuessedTable | None:
 
 
 def _role_count(table: Table) -> int:
+    """Count the recognized columns. A title may match one role, but the headings match more."""
     return len(table.columns.cells) + len(table.columns.by_location)
 
 
@@ -207,6 +214,7 @@ def _widest_first_row(sources: Mapping[str, Rows], blank: Table) -> tuple[Rows, 
 
 
 def _is_lone_barcode(row: CellRow) -> bool:
+    """Return whether a row is one long number, which is a scanned code and cannot be a heading."""
     texts = _filled_cells(row)
     return len(texts) == 1 and bool(re.fullmatch(r"\d{6,}", texts[0]))
 
@@ -295,8 +303,10 @@ def _filled_cells(row: CellRow) -> list[str]:
 
 
 def _width(row: CellRow) -> int:
+    """Count only filled cells, because spreadsheets pad a title to the width of the table."""
     return len(_filled_cells(row))
 
 
 def _has_number(row: CellRow) -> bool:
+    """Return whether a row has a number, which suggests data rather than headings."""
     return any(map(is_number, row.cells))

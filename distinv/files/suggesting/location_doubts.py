@@ -103,6 +103,7 @@ def _location_names(column: ColumnSummary, file: FileSummary) -> list[str]:
 
 
 def _is_headed_as_location(column: ColumnSummary) -> bool:
+    """Return whether a heading such as `Depot` announces locations, even ones that are new."""
     if any("://" in value or "www." in value for value in column.signs_by_value):
         return False  # This `Site` or `Shop` is a website.
     if column.topic == "place":
@@ -111,7 +112,10 @@ def _is_headed_as_location(column: ColumnSummary) -> bool:
 
 
 def _could_change_location(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether unknown values under a heading such as `Depot` are worth a question."""
+    """Return whether unknown values under a heading such as `Depot` are worth a question.
+
+    A shop with one location must not be stopped just because its export names that location.
+    """
     names = set(map(folded, column.words))
     if names == {MAIN}:
         return False

@@ -87,7 +87,10 @@ def choices(role: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[
 
 
 def _suits(role: str, heading: str, cells: Sequence[str]) -> bool:
-    """Return whether a column's values could be quantities, SKUs or references at all."""
+    """Return whether a column's values could be quantities, SKUs or references at all.
+
+    A question offers only such columns, so that the right answer is easy to find.
+    """
     if role in _AMOUNTS:
         return any(map(is_number, cells))
     if _are_numbers(cells) and _names_measure(heading, role):
@@ -108,6 +111,7 @@ def _names_measure(heading: str, role: str) -> bool:
 
 
 def _hints_at(role: str, heading: str) -> bool:
+    """Return whether a heading sounds like the role, so that its column is offered first."""
     if role in _AMOUNTS:
         return topic_of(heading) in ("count", "quantity")
     return matches(role, heading) or bool(_HINTS[role].search(heading_of(heading)))
@@ -228,7 +232,10 @@ def _nested_key(columns: Columns, rows: Sequence[Sequence[Any]]) -> str:
 
 
 def _as_stock_list(columns: Columns) -> list[Answer]:
-    """Offer the kind `set` if a supposed list of changes has a column such as `On hand`."""
+    """Offer the kind `set` if a supposed list of changes has a column such as `On hand`.
+
+    The user has probably chosen the wrong kind, and adding these levels would double the stock.
+    """
     has_levels = any(matches("on_hand", name) for name in columns.rest.values())
     if columns.wanted.subject != "changes" or not has_levels:
         return []
@@ -274,7 +281,10 @@ def _with_locations(
 
 
 def _numeric_labels(columns: Columns, rows: Sequence[Sequence[Any]]) -> list[str]:
-    """Return the unused columns that have a heading and nothing but numbers."""
+    """Return the unused columns that have a heading and nothing but numbers.
+
+    In a file without a quantity column, each of these may hold the quantities of one location.
+    """
     return [
         columns.label(position)
         for position in columns.unused
