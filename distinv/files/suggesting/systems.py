@@ -81,7 +81,7 @@ class System:
     def _has_foreign_columns(self, headings: Collection[str]) -> bool:
         """Return whether a file has a key column that this format would overlook or misread.
 
-        Some markers are everyday words, so a file that is no export can have them by chance.
+        Some markers are everyday words, so a hand-made file may happen to have them too.
         """
         if self.code_in == "brackets":
             sku_groups = None  # Even a vague heading for a SKU is better than `Product`.
@@ -100,6 +100,7 @@ class System:
 
 
 def _is_quantity_or_location(heading: str) -> bool:
+    """Return whether a heading is like `Qty` or `Store`, and so must not become a location."""
     return any(matches(role, heading) for role in ("on_hand", "quantity", "location"))
 
 
@@ -126,7 +127,10 @@ def _rule_for_file(rule: Mapping[str, Any], labels: Mapping[str, Sequence[str]])
 def _words_by_label(
     tests: Mapping[str, str], labels: Mapping[str, Sequence[str]]
 ) -> dict[str, tuple[str, ...]]:
-    """Turn a system's `{"type": "a | b"}` into a file's `{"Product Type": ("a", "b")}`."""
+    """Turn a system's `{"type": "a | b"}` into a file's `{"Product Type": ("a", "b")}`.
+
+    A saved layout knows nothing of the system, so its rules must name the file's own headings.
+    """
     words_by_label = {}
     for name, words in tests.items():
         for label in labels.get(name, ()):

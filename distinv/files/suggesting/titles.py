@@ -58,7 +58,11 @@ def quantity_label(table: Table) -> str:
 
 
 def single_location(table: Table) -> str | None:
-    """Return the location at which every line is booked, or None if a title has no say in it."""
+    """Return the location at which every line is booked, or None if a title has no say in it.
+
+    A title such as `Store: south` is compared with it, so that south's list cannot overwrite north.
+    A location in the cells or in a heading outranks any title.
+    """
     columns = table.columns
     if "location" not in table.wanted.all or table.kind == "count":
         return None  # Items have no location, and a stocktake has its own.
@@ -105,7 +109,10 @@ def find_mentions(table: Table, sheet: str, *, with_main: bool = False) -> Itera
 
 
 def _states_location(text: str, name: str) -> bool:
-    """Return whether a text has `Store: name`, or nothing but the name and a word like `Store`."""
+    """Return whether a text has `Store: name`, or nothing but the name and a word like `Store`.
+
+    Such a title says where the stock is, whereas `From south` may name where it came from.
+    """
     parts = [part for part in text.split(":") if part.strip()]
     for label, value in pairwise(parts):
         if heading_of(label) in PLACES and _spaced(name) in _spaced(value):

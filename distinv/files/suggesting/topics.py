@@ -152,7 +152,10 @@ def names_lot(heading: str) -> bool:
 
 
 def is_lot_detail(heading: str) -> bool:
-    """Return whether the parts of one lot may differ under this heading, on the same day."""
+    """Return whether the parts of one lot may differ under this heading, on the same day.
+
+    Two lines of one lot that differ only in their rack or cost are separate stock, and add up.
+    """
     if _LOT_DETAIL.search(heading_of(heading)):
         return True
     # A `Valuation date` suggests that the file lists the same stock on several days.
@@ -161,7 +164,10 @@ def is_lot_detail(heading: str) -> bool:
 
 @lru_cache(2_048)
 def topic_of(heading: str, only: Topic = "") -> Topic:
-    """Return the topic of a heading. With `only`, no other topic takes precedence."""
+    """Return the topic of a heading. With `only`, no other topic takes precedence.
+
+    The topic tells whether a column is safe to ignore: `Price` is, but `Returned` may not be.
+    """
     whole = heading_of(heading)
     if only:
         return only if _has_stem(heading, dict(_STEMS)[only]) else ""
@@ -194,7 +200,10 @@ def _counts_other_things(heading: str) -> bool:
 
 
 def _has_stem(heading: str, stems: str) -> bool:
-    """Return whether a heading has one of the stems. Short ones occur inside words by chance."""
+    """Return whether a heading has one of the stems.
+
+    The shorter a stem, the stricter the match, because "out" also occurs in `Route`.
+    """
     whole = heading_of(heading)
     spaced = f" {' '.join(words_in(heading))} "
     for stem in stems.split():
