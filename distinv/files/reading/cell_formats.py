@@ -28,7 +28,11 @@ _AS_TEXT = re.compile(r"'[\d=+\-@.]")
 
 
 def clean(text: str, *, is_code: bool = True) -> str:
-    """Strip padding, a `="…"` wrapper, and the apostrophe that marks a spreadsheet cell as text."""
+    """Strip padding, a `="…"` wrapper, and the apostrophe that marks a spreadsheet cell as text.
+
+    Exports write `="007"` or `'007` to protect leading zeros. Unless `is_code`, the apostrophe
+    stays, because a name such as `'90s shirt` may start with one.
+    """
     text = text.strip()
     if not text or (text[0] not in "='" and text.isascii()):
         return text  # Most cells need none of the slower steps.
@@ -97,7 +101,10 @@ def folded(code: str) -> str:
 
 
 def is_total(code: str) -> bool:
-    """Return whether this SKU cell is probably the label of a totals row."""
+    """Return whether this SKU cell is probably the label of a totals row.
+
+    A report's last line would otherwise become an item that holds the sum of all the others.
+    """
     text = code.casefold().strip(" :=")
     if text in TOTALS:
         return True
@@ -194,14 +201,20 @@ class NumberFormat:
         self._price_marks: set[str] = set()
 
     def note(self, text: str) -> None:
-        """Record the decimal separator used by a cell in the quantity column."""
+        """Record the decimal separator used by a cell in the quantity column.
+
+        One `2,5` shows how to read an ambiguous `1,250` elsewhere in the file.
+        """
         found = _NUMBER.fullmatch(text.strip())
         mark = None if found is None else decimal_separator_of(found["body"])
         if mark:
             self._quantity_marks.add(mark)
 
     def note_prices(self, cells: Iterable[Any]) -> None:
-        """Record the decimal separators of the prices that have two decimal places."""
+        """Record the decimal separators of the prices that have two decimal places.
+
+        A price such as `4,50` shows how to read `1,250` if no quantity does.
+        """
         texts = {cell for cell in cells if type(cell) is str}
         self._price_marks.update([found[1] for found in map(_PRICE.fullmatch, texts) if found])
 
@@ -219,7 +232,10 @@ class NumberFormat:
 
     @property
     def prices_mislead(self) -> bool:
-        """Whether the prices have another decimal separator than the quantities."""
+        """Whether the prices have another decimal separator than the quantities.
+
+        The prices in later files from this source are then no evidence for the quantities.
+        """
         return bool(self.decimal and self._price_marks - {self.decimal})
 
     def read(self, text: str) -> ParsedNumber:

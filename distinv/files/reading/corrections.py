@@ -46,7 +46,10 @@ def is_negative(value: object) -> bool:
 
 
 def whole_of(value: object) -> int | None:
-    """Return the value of a cell that holds an unambiguous whole number, or else None."""
+    """Return the value of a cell that holds an unambiguous whole number, or else None.
+
+    `2.00` is 2, but `2.000` may be two thousand, and the file's decimal mark is not yet known.
+    """
     found = _WHOLE.fullmatch(str(value).strip())
     return None if found is None else int(found[1])
 
@@ -78,7 +81,10 @@ class Corrections:
         self._order_locations: dict[str, Any] = {}
 
     def complete(self, values: dict[str, Any], layout: Layout) -> None:
-        """Apply the layout's `sku_format` and `grouped`. Raises InvalidRequest."""
+        """Apply the layout's `sku_format` and `grouped`. Raises InvalidRequest.
+
+        Shop systems write `[SKU] Name` in one cell, or state a name only in a group's first line.
+        """
         code = str(values.get("sku", ""))
         if layout.sku_format == "brackets" and (found := _IN_BRACKETS.fullmatch(code)):
             values["sku"] = found[1].strip()
@@ -130,7 +136,10 @@ class Corrections:
         return ""
 
     def fill_in(self, values: dict[str, Any]) -> bool:
-        """Treat a missing JSON key like an empty cell. Return whether this added a modifier."""
+        """Treat a missing JSON key like an empty cell. Return whether this added a modifier.
+
+        Programs often omit empty keys, and such an object must get the same question as a CSV line.
+        """
         role = "direction" if self._subject == "changes" else "tracked"
         if role in values:
             return False
@@ -189,7 +198,10 @@ class Corrections:
         return self._meaning("status", f"{label}: {word}", default)
 
     def _is_tracked(self, role: str, cells: list[Any], quantity: Any, layout: Layout) -> bool:
-        """Return whether a row's stock counts, by its `tracked` or its `untracked` cells."""
+        """Return whether a row's stock counts, by its `tracked` or its `untracked` cells.
+
+        Shops export a 0 for items whose stock they do not track, which must not overwrite a level.
+        """
         filled = [cell for cell in cells if not is_blank(cell)]
         if not filled:
             # An empty cell may mean "no", but that matters only if the 0 is a placeholder.
@@ -318,7 +330,10 @@ def _whole(value: object, what: Message) -> int:
 
 
 def _negated(quantity: Any) -> Any:
-    """Return a cell with the opposite sign. An invalid cell stays invalid."""
+    """Return a cell with the opposite sign. An invalid cell stays invalid.
+
+    Text gets a minus instead of being parsed, because the file's decimal mark is not yet known.
+    """
     if type(quantity) is str:
         return f"-{quantity.strip().removeprefix('+')}"
     return -quantity if type(quantity) in (int, float) else quantity

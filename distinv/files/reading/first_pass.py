@@ -206,7 +206,10 @@ class FirstPass:
             )
 
     def _check_lot(self, row: ImportRow, lot: Lot) -> None:
-        """Ask if the lines of one lot differ in an ignored column, which may hold the day."""
+        """Ask if the lines of one lot differ in an ignored column, which may hold the day.
+
+        The same lot on two days is the same stock, so adding up its lines would double it.
+        """
         if self.table.layout.repeated_lines == "add" or self.table.has_scans:
             return
         lot_key = key_of(row), lot.name

@@ -69,7 +69,10 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
 
     @property
     def size_bytes(self) -> int:
-        """Approximate number of bytes that the row adds to a command."""
+        """Approximate number of bytes that the row adds to a command.
+
+        A command has a size limit, so this decides how many rows are sent together.
+        """
         if self.item is not None:
             return len(_encode(self.item))
         about = self.about
@@ -87,8 +90,9 @@ class NothingToDo(Exception):
 def amount_of(value: Any, column: str) -> tuple[int, str]:
     """Read a quantity cell.
 
-    Return `(quantity, "")` for an integer. For any other value, return `(0, text)`; the text is
-    parsed later. Raises InvalidQuantity if the cell cannot be a number.
+    A number such as `1,250` must wait until the whole file has shown its decimal mark. Return
+    `(quantity, "")` for an integer. For any other value, return `(0, text)`; the text is parsed
+    later. Raises InvalidQuantity if the cell cannot be a number.
     """
     if type(value) is int:
         return value, ""

@@ -66,7 +66,10 @@ class SkipRules:
 
 
 def _fits(rule: SkipRule, cells: Mapping[str, str], untested: Sequence[str] = ()) -> bool:
-    """Return whether the cells meet a rule's conditions, apart from the `untested` columns."""
+    """Return whether the cells meet a rule's conditions, apart from the `untested` columns.
+
+    Leaving columns untested lets a variant's own cells be judged apart from the inherited ones.
+    """
     for label, words in rule.when.items():
         if label not in untested and not _holds(cells.get(label, ""), words):
             return False
@@ -107,7 +110,10 @@ class _Product:
 
 
 def _is_resorted(lines: Iterable[TestedLine], rule: SkipRule) -> bool:
-    """Return whether sorting has separated variants from their products, and that matters."""
+    """Return whether sorting has separated variants from their products, and that matters.
+
+    A variant inherits from the product above it, so after sorting the wrong lines would be skipped.
+    """
     inherited = rule.fill_down
     own = [label for label in rule.headings if label not in inherited]
     products: dict[str, _Product] = {}
@@ -144,7 +150,10 @@ def _has_lost_variants(products: Mapping[str, _Product]) -> bool:
 
 
 def _parent_lines(lines: Iterable[TestedLine], id_label: str, options_label: str) -> Iterator[int]:
-    """Yield the numbers of the lines that only sum up the variations of a listing."""
+    """Yield the numbers of the lines that only sum up the variations of a listing.
+
+    Importing such a line as well as its variations would count their stock twice.
+    """
     listings: dict[str, dict[int, set[str]]] = {}
     for line in lines:
         if not line.sku:
