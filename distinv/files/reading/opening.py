@@ -90,7 +90,10 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
 
 
 def _record_format(table: Table, path: Path, content: Content, name: str) -> None:
-    """Put this file's format in the layout. Settings that the file does not reveal are kept."""
+    """Put this file's format in the layout. Settings that the file does not reveal are kept.
+
+    The next file from this source may be ambiguous where this one is not, as in its encoding.
+    """
     layout = table.layout
     if table.options.encoding:
         layout = evolve(layout, encoding=table.options.encoding)
@@ -111,7 +114,10 @@ def _is_worth_saving(encoding: str, path: Path) -> bool:
 
 
 def _recognize_export(table: Table, heading_row: CellRow, encoding: str) -> None:
-    """Take the values literally if a program wrote the file in distinv's own format."""
+    """Take the values literally if a program wrote the file in distinv's own format.
+
+    An export must import unchanged, even if a SKU such as `'007` looks as if it needed cleaning.
+    """
     # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some cells, so
     # the values in such a file must not be taken literally.
     if not heading_row.quoted or encoding not in ("utf-8", "") or table.has_scans:
@@ -123,7 +129,10 @@ def _recognize_export(table: Table, heading_row: CellRow, encoding: str) -> None
 
 
 def _locate_sheet(table: Table, sheet: str, expected_sheet: str) -> None:
-    """Use the location after which the sheet is named, unless the layout names another."""
+    """Use the location after which the sheet is named, unless the layout names another.
+
+    One layout thus serves a workbook with a sheet for each branch.
+    """
     similar = [name for name in table.locations if folded(name) == folded(sheet)]
     if not similar:
         return
@@ -157,7 +166,10 @@ def _account_for_rows_above(table: Table) -> None:
 
 
 def _starts_table(upper: CellRow, lower: CellRow) -> bool:
-    """Return whether two rows look like headings and data: several texts above a number."""
+    """Return whether two rows look like headings and data: several texts above a number.
+
+    A title above the headings can be ignored, but the stock in another table would be lost.
+    """
     filled = [cell for cell in upper.cells if cell != ""]
     return len(filled) > 1 and not _has_number(upper) and _has_number(lower)
 
@@ -179,7 +191,10 @@ def above_headings(line: int, heading_line: int) -> InvalidRequest:
 
 
 def _flattened(source: Rows, table: Table) -> Rows:
-    """Turn `{"stock": {"north": 1}}` into `{"stock.north": 1}`, for the table's nested keys."""
+    """Turn `{"stock": {"north": 1}}` into `{"stock.north": 1}`, for the table's nested keys.
+
+    Each nested quantity thus becomes a column, which can be mapped to a location.
+    """
     is_nested = lru_cache(COLUMNS_MAX)(table.is_nested)
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
@@ -240,7 +255,10 @@ def format_of(path: Path, content: Content, given: str | None) -> str:
 
 
 def candidates_of(path: Path, content: Content, options: ReadingOptions) -> dict[str, Rows]:
-    """Return the candidate row sources for a file: one per separator, or one per sheet."""
+    """Return the candidate row sources for a file: one per separator, or one per sheet.
+
+    The right one is not known until the caller has looked for the headings in each.
+    """
     if not content.encoding:
         return sheets(path, options.sheet, options.encoding, guess=options.guess)
     separators = options.separator or SEPARATORS

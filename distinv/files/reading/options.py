@@ -109,7 +109,10 @@ def _check_statuses(statuses: object) -> None:
 
 
 def with_answers(words: Mapping[str, str], given: Mapping[str, str] | None) -> dict[str, str]:
-    """Return the meanings of statuses. The `given` ones replace others in any letter case."""
+    """Return the meanings of statuses. The `given` ones replace others in any letter case.
+
+    Words are looked up without their case, so a saved `Paid` would compete with an answer `paid`.
+    """
     answers = dict(given or {})
     answered = {word.strip().casefold() for word in answers}
     kept = {word: meaning for word, meaning in words.items() if word.casefold() not in answered}
@@ -142,8 +145,9 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
 def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) -> Layout:
     """Record which entries of the layout that an import used were decided, and which guessed.
 
-    `given` is the layout that was passed to the import. If a person wrote it, its entries are
-    decisions. If an import saved it without their origins, these stay unknown.
+    A later file is checked against the guesses, but a decision is never asked about again. `given`
+    is the layout that was passed to the import. If a person wrote it, its entries are decisions. If
+    an import saved it without their origins, these stay unknown.
     """
     if given is not None:  # The options then hold all of its statuses, even the guessed ones.
         options = evolve(options, statuses=None, repeated_lines=None)
@@ -164,7 +168,10 @@ def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) 
 
 
 def _entries_given(layout: Layout, options: ReadingOptions) -> set[str]:
-    """Return the names of the layout's entries that the options set."""
+    """Return the names of the layout's entries that the options set.
+
+    Options come from a person, so these entries count as decisions and are not questioned later.
+    """
     entries = {name for name in DETECTED_OPTIONS if getattr(options, name, None) is not None}
     entries |= {f"statuses.{word}" for word in options.statuses or ()}
     labels = list(layout.columns)
@@ -177,7 +184,10 @@ def _entries_given(layout: Layout, options: ReadingOptions) -> set[str]:
 
 
 def _reassigned(saved: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
-    """Return the role of each heading. A column whose role is given to another is ignored."""
+    """Return the role of each heading. A column whose role is given to another is ignored.
+
+    If the user maps `Counted` to the stock, the saved `Stock` would otherwise still be read first.
+    """
     taken = set(given.values()) - _SHARED_ROLES
     roles = {label: IGNORE if role in taken else role for label, role in saved.items()}
     labels = list(saved)

@@ -179,7 +179,10 @@ class RowReader:
         return ""
 
     def stray(self, cells: Sequence[Any]) -> str:
-        """Return the first text in a column without a heading. Digits may be row numbers."""
+        """Return the first text in a column without a heading. Digits may be row numbers.
+
+        A remark such as "do not book" in the margin is reported, so that it is not lost silently.
+        """
         for position in self.nameless:
             text = str(cells[position]).strip()
             if text and not text.isdigit():
@@ -187,7 +190,11 @@ class RowReader:
         return ""
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
-        """Return whether a row without a SKU has a quantity, and no text other than "Total"."""
+        """Return whether a row without a SKU has a quantity, and no text other than "Total".
+
+        Spreadsheets often end with an unlabeled sum, which must not be rejected for its missing
+        SKU.
+        """
         if amount not in values:
             return False
         amount_positions = self.columns.cells[amount]
@@ -210,7 +217,10 @@ def _reason_of(rule: SkipRule) -> Message:
 
 
 def _has_modifiers(columns: Columns) -> bool:
-    """Return whether any column can change or skip the quantity of a row."""
+    """Return whether any column can change or skip the quantity of a row.
+
+    Most files have none, and are spared that step for every row.
+    """
     if columns.wanted.subject == "changes" and "status" in columns.cells:
         return True  # The statuses of orders are judged later, for each order as a whole.
     return any(role in columns.cells for role in MODIFIERS)
@@ -229,7 +239,10 @@ def _has_own_headings(columns: Columns, layout: Layout) -> bool:
 
 
 def _has_split_decimal(cells: Sequence[Any]) -> bool:
-    """Return whether an unquoted decimal such as `4,50` seems to be split into two cells."""
+    """Return whether an unquoted decimal such as `4,50` seems to be split into two cells.
+
+    All later cells are then shifted, so the quantity may come from the wrong column.
+    """
     texts = [str(cell).strip() for cell in cells]
     return any(
         one.isdigit() and len(other) == 2 and other.isdigit()

@@ -368,14 +368,18 @@ class Table:
         return ""
 
     def _any_line_has_location(self) -> bool:
-        """Return whether the location column is in use. The first call may read the whole file."""
+        """Return whether the location column is in use. The first call may read the whole file.
+
+        A gap among filled cells is an error, but an entirely empty column means the default
+        location.
+        """
         if self._has_locations is None:
             columns = map(self.column, self.columns.cells.get("location", ()))
             self._has_locations = not all(map(is_blank, itertools.chain(*columns)))
         return self._has_locations
 
     def _lack_of(self, values: Mapping[str, Any]) -> str:
-        """Return the name of the column that a row lacks, `total` for a total, or else ""."""
+        """Return why a row books nothing: the role that it lacks, or `total`. Else return ""."""
         amount = self.wanted.amount
         if "sku" not in values:
             return "sku"
@@ -407,7 +411,7 @@ class Table:
         return roles.get(key.strip(), key if is_own else "")
 
     def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
-        """Note the keys around a JSON list, and return the values that apply to every row."""
+        """Note the keys around a JSON list. Return those for every row, such as its `store`."""
         roles = {heading_of(label): role for label, role in self.layout.columns.items()}
         roles.update(self.layout.columns)  # An exact spelling takes precedence.
         common = {}
@@ -449,7 +453,7 @@ class Table:
         return RowReader(Columns(keys, self.wanted).choose(roles), self.layout)
 
     def note_headings(self, reader: RowReader) -> None:
-        """Update `is_plain` and `unused` for the headings of the file, or of a JSON object."""
+        """Record foreign and ignored headings, which make later checks warier of the file."""
         self.is_plain &= reader.is_plain
         names = [reader.headings[position] for position in reader.columns.unused]
         self.unused = tuple(dict.fromkeys([*self.unused, *filter(str.strip, names)]))
