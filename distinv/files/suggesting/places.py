@@ -39,6 +39,7 @@ def _words(text: str) -> tuple[str, ...]:
 
 
 def mentions_stock(heading: str) -> bool:
+    """Return whether a heading has a word such as "stock" or "qty", and so may hold quantities."""
     return not _STOCK.isdisjoint(_words(heading))
 
 
@@ -48,7 +49,10 @@ def mentions_place(text: str) -> bool:
 
 
 def means_main(name: str) -> bool:
-    """Return whether a name such as `Main warehouse` or `All` stands for the default location."""
+    """Return whether a name such as `Main warehouse` or `All` stands for the default location.
+
+    Programs name even their only location, which must not be taken for a new branch.
+    """
     distinctive = set(_words(name)) - PLACES
     return bool(distinctive) and distinctive <= _DEFAULTS
 
@@ -57,12 +61,16 @@ def resembles(name: str, location: str) -> bool:
     """Return whether one name is a part of the other, as `Leeds` is of `Leeds store`."""
     one = set(_words(name)) - PLACES - _STOCK
     other = set(_words(location)) - PLACES - _STOCK
-    shares_word = any(map(str.isalpha, one & other))  # A shared number is mere chance.
+    shares_word = any(map(str.isalpha, one & other))  # A shared number is a coincidence.
     return shares_word and (one <= other or other <= one)
 
 
 def naming_places(values: Sequence[str], locations: Collection[str]) -> list[str]:
-    """Return the values that are like `Depot 2` or an existing location, if most of them are."""
+    """Return the values that are like `Depot 2` or an existing location, if most of them are.
+
+    This finds locations under an unknown heading. A lone match may be a supplier like "Paper
+    Depot".
+    """
     if MAIN in values and len(values) > 1:  # The others are then likely to be locations too.
         return [MAIN]
     found = []
@@ -121,7 +129,11 @@ def ends_in_place(heading: str) -> bool:
 
 
 def existing_place(heading: str, locations: Sequence[str]) -> str:
-    """Return the location if a heading has only its name and words for stock, or else ""."""
+    """Return the location if a heading has only its name and words for stock, or else "".
+
+    `Stock at North` qualifies. `Min stock North` does not, as any other word may change the
+    meaning.
+    """
     if not mentions_stock(heading):
         return ""
     text = f" {' '.join(_words(heading))} "  # The spaces make only whole words match.
@@ -135,7 +147,10 @@ def existing_place(heading: str, locations: Sequence[str]) -> str:
 
 @lru_cache(2_048)
 def possible_place(heading: str) -> str:
-    """Return the part of a heading for stock that could be the name of a location, or else ""."""
+    """Return the part of a heading for stock that could be the name of a location, or else "".
+
+    `Stock Leeds` gives `Leeds`, to be offered as a new location. `Stock (kg)` only states a unit.
+    """
     heading = heading[:HEADING_CHARS]
     if not mentions_stock(heading) or topic_of(heading) == "money":
         return ""

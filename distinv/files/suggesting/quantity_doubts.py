@@ -38,7 +38,10 @@ _STOCK_FIGURE = re.compile(
 
 
 def ask_if_packs(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Ask about a column that suggests that the quantities count packs instead of pieces."""
+    """Ask about a column that suggests that the quantities count packs instead of pieces.
+
+    A delivery of 3 boxes of 12 would otherwise add 3 pieces instead of 36.
+    """
     if file.wanted.subject == "stock":  # In a stock list, a pack size only describes the item.
         return None
     if column.heading_for("pack_size"):
@@ -110,7 +113,10 @@ def _is_second_quantity(column: ColumnSummary, file: FileSummary) -> bool:
 
 
 def _has_rival_heading(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a heading has as good a claim to be the quantity as the one in use."""
+    """Return whether a heading has as good a claim to be the quantity as the one in use.
+
+    With `Counted` beside `Stock`, only the user knows which of the two figures is to be booked.
+    """
     name = heading_of(column.label)
     if column.topic == "count":
         if file.wanted.subject == "changes":
@@ -128,7 +134,10 @@ def _has_rival_heading(column: ColumnSummary, file: FileSummary) -> bool:
 
 
 def _may_read_ordered_units(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a delivery's quantity has a heading that leaves open whether it arrived."""
+    """Return whether a delivery's quantity has a heading that leaves open whether it arrived.
+
+    A plain `Qty` may be the ordered units, so `Accepted` or `Backorder` beside it can matter.
+    """
     return file.kind == "receive" and not ARRIVED.search(column.heading_for("quantity"))
 
 
@@ -143,7 +152,10 @@ def needs_closeness(column: ColumnSummary, file: FileSummary) -> bool:
 
 
 def _extension(column: ColumnSummary, file: FileSummary) -> list[str]:
-    """Return the words that a heading adds to the quantity's: `free` for `Free qty` and `Qty`."""
+    """Return the words that a heading adds to the quantity's: `free` for `Free qty` and `Qty`.
+
+    These words tell a rival such as `Qty checked` from a harmless column such as `Qty invoiced`.
+    """
     used = heading_of(column.heading_for(file.wanted.amount))
     name = heading_of(column.label)
     if not used or not (name.startswith(used) or name.endswith(used)):
@@ -173,7 +185,10 @@ def _extension_makes_rival(column: ColumnSummary, file: FileSummary) -> bool:
 
 
 def _says_what_else(word: str, file: FileSummary) -> bool:
-    """Return whether a word shows that a quantity is of no concern to this kind of import."""
+    """Return whether a word shows that a quantity is of no concern to this kind of import.
+
+    Columns such as `Qty per box` or `Old qty` are common, and must not stop the import.
+    """
     if word in _MEASURES or _OTHER_TIME.fullmatch(word) or topic_of(word) == "other":
         return True
     if word in ("invoiced", "billed"):  # An invoice moves no goods.

@@ -28,7 +28,10 @@ _QUANTITY = re.compile(r"(?P<whole>[+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)
 
 
 def find_direction(table: Table) -> None:
-    """Read a column such as `Type` as the direction if all its words are known, for both ways."""
+    """Read a column such as `Type` as the direction if all its words are known, for both ways.
+
+    Both ways must occur, because a `Type` that only says "Sale" may merely describe the goods.
+    """
     columns = table.columns
     if "direction" in columns.cells or "subtract" in columns.cells:
         return
@@ -86,7 +89,10 @@ def are_scans(table: Table) -> bool:
 
 
 def _has_quantities(cells: Iterable[Any]) -> bool:
-    """Return whether a column has numbers that are neither timestamps nor line numbers."""
+    """Return whether a column has numbers that are neither timestamps nor line numbers.
+
+    A column such as `No` may hold quantities, which counting each line as one unit would lose.
+    """
     found = (_QUANTITY.fullmatch(str(cell).strip()) for cell in cells)
     numbers = [int(match["whole"]) for match in found if match]
     if len(numbers) < 3:  # These are too few to show that they number the lines.
@@ -134,6 +140,7 @@ def _possible_sku_positions(columns: Columns) -> list[int]:
 
 
 def _are_row_numbers(numbers: Sequence[int]) -> bool:
+    """Return whether numbers run without a gap, so that a match with SKUs 1, 2, 3 means nothing."""
     return sorted(numbers) == list(range(min(numbers), max(numbers) + 1))
 
 

@@ -36,7 +36,10 @@ def ask_if_status(column: ColumnSummary, file: FileSummary) -> Question | None:
 
 
 def holds_line_status(column: ColumnSummary) -> bool:
-    """Return whether a column has the status of the line, and not of its invoice or its product."""
+    """Return whether a column has the status of the line, and not of its invoice or its product.
+
+    Only the line's own status says whether the goods moved: unpaid goods may well have arrived.
+    """
     return _holds_status(column) and not _OTHER_STATUS.search(column.label)
 
 
@@ -169,7 +172,10 @@ def _has_outflow(column: ColumnSummary, file: FileSummary) -> bool:
 
 
 def _has_both_directions(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a column is headed `+/-`, or holds both directions and nothing else."""
+    """Return whether a column is headed `+/-`, or holds both directions and nothing else.
+
+    A dash or "Sale" alone may be a blank or a category, but beside its opposite it is a direction.
+    """
     if column.numbers and not file.lacks_signs:  # 1 and -1 may be plain numbers.
         return False
     return "+" in column.label or set(map(direction_of, column.signs_by_value)) == {"in", "out"}
@@ -266,6 +272,7 @@ def _status_may_deny_sale(column: ColumnSummary) -> bool:
 
 
 def _holds_status(column: ColumnSummary) -> bool:
+    """Return whether a column holds statuses, so that even an unknown word in it may matter."""
     if column.topic != "status":
         return False
     if not heading_of(column.label).endswith("state"):
@@ -280,6 +287,7 @@ def _marks_any_line(column: ColumnSummary) -> bool:
 
 
 def _has_a_no(column: ColumnSummary) -> bool:
+    """Return whether any line says no, which excludes it under a heading such as `Delivered`."""
     return any(flag_of(word) is False for word in column.words)
 
 
@@ -289,6 +297,7 @@ def _has_void_lines(column: ColumnSummary) -> bool:
 
 
 def _has_reversals(column: ColumnSummary) -> bool:
+    """Return whether any value is like "returned", so that goods may move the other way."""
     return any(map(_is_reversal, column.words))
 
 

@@ -53,6 +53,7 @@ class Closeness:
     larger: int = 0
 
     def add(self, number: float, quantity: float, rows: int) -> None:
+        """Count a pair that occurs in `rows` rows, as evidence for `looks_like_correction`."""
         if number == quantity == 0:  # Any two columns agree about an item that is not in use.
             return
         self.rows += rows
@@ -97,6 +98,7 @@ class ColumnSummary:
 
     @property
     def has_few_values(self) -> bool:
+        """Whether the values repeat, as statuses and locations do, unlike names or notes."""
         return len(self.signs_by_value) <= VALUES_MAX
 
     @property
@@ -132,7 +134,10 @@ class ColumnSummary:
         return self.columns.heading_for(role)
 
     def is_decided(self, role: str) -> bool:
-        """Return whether the user or the shop system chose the column for this role."""
+        """Return whether the user or the shop system chose the column for this role.
+
+        Such a choice is no guess, so a rival column raises no question.
+        """
         if role in self.columns.mapped:
             return True
         return self.is_from_system and role in self.columns.cells
