@@ -230,7 +230,10 @@ def _has_open_quote(cell: str) -> bool:
 
 
 def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
-    """Return whether most of the lines have as many cells as the table has columns."""
+    """Return whether most of the lines have as many cells as the table has columns.
+
+    Such lines are rows that stray quotation marks have swallowed, and not one long description.
+    """
     full_rows = sum([text.count(separator) == width - 1 for text in lines])
     return full_rows > len(lines) / 2
 
@@ -261,7 +264,10 @@ def _split_long_row(lines: _Lines, separator: str) -> list[str]:
 
 
 def _split_leniently(text: str, separator: str) -> list[str]:
-    """Split a line with malformed quoting into cells."""
+    """Split a line with malformed quoting into cells.
+
+    Hand-edited lines are often still usable, and even a rejected one needs cells for the report.
+    """
     # Often the only fault is padding between a closing quotation mark and the end of the cell.
     unpadded = re.sub(rf'"[ \t]+(?={re.escape(separator)}|\r?\n?$)', '"', text)
     try:
@@ -271,4 +277,5 @@ def _split_leniently(text: str, separator: str) -> list[str]:
 
 
 def _split_ignoring_quotes(text: str, separator: str) -> list[str]:
+    """Split a line as if its quotation marks were ordinary text, like the inch mark in `3"`."""
     return text.rstrip("\r\n").split(separator)

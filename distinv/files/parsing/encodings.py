@@ -145,7 +145,10 @@ def inspect_file(path: Path, purpose: str, encoding: str | None, *, guess: bool 
 
 
 def _start_and_digest(path: Path, purpose: str) -> tuple[bytes, str]:
-    """Return the first bytes of a file and `Content.digest`. Raises InvalidRequest for a pipe."""
+    """Return the first bytes of a file and `Content.digest`. Raises InvalidRequest for a pipe.
+
+    The digest identifies the import, so that the same file is not booked twice for one purpose.
+    """
     with path.open("rb") as file:
         if not file.seekable():
             raise InvalidRequest(
@@ -228,7 +231,10 @@ def _first_error(path: Path, encoding: str) -> _Undecodable | None:
 
 
 def _evident_encoding(start: bytes, given: str | None) -> str | None:
-    """Return the encoding that the first bytes reveal, or else the given one."""
+    """Return the encoding that the first bytes reveal, or else the given one.
+
+    The bytes win, because a file may have been saved as Unicode since its encoding was chosen.
+    """
     for bom, name in _BOMS:
         if start.startswith(bom):
             return name
@@ -267,7 +273,10 @@ def legacy_encoding(
 
 
 def _guess(sample: bytes, context: bytes) -> str:
-    """Return the likely encoding of a sample, or "". `context` is more of the same file."""
+    """Return the likely encoding of a sample, or "". `context` is more of the same file.
+
+    A wrong guess would garble SKUs, so weak evidence gives "", and the user is asked.
+    """
     scores = _scores(sample)
     best, second = [*scores.values(), 0, 0][:2]
     # A word or two give scores near zero, whose order means little.

@@ -191,6 +191,7 @@ class _Scanner:
         return len(self._buffer) - self._position
 
     def _drop_parsed(self) -> None:
+        """Forget the text that has been read, so that the buffer does not grow with the file."""
         self._buffer = self._buffer[self._position :]
         self._position = 0
 
@@ -412,7 +413,10 @@ class _Outline:
             self._roles_by_list[path] = {self._role_of(key) for key in sorted(keys)}
 
     def _candidates(self) -> list[_Path]:
-        """Return the lists that may hold the rows: those with SKUs, or else any with objects."""
+        """Return the lists that may hold the rows: those with SKUs, or else any with objects.
+
+        An API response may also list links or errors, which must not be taken for the rows.
+        """
         with_skus = [path for path, roles in self._roles_by_list.items() if "sku" in roles]
         if with_skus:
             return with_skus

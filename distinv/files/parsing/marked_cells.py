@@ -149,6 +149,7 @@ def _books_nothing(
 ) -> bool:
     """Return whether a row is a total, or lacks a SKU or quantity whatever its unknown cells hold.
 
+    An error such as `#N/A` in such a row cannot change the stock, so it must not reject the line.
     All three mappings are keyed by the position of the column.
     """
     from distinv.files.reading.cell_formats import is_total  # The loader does not need this.

@@ -136,7 +136,10 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
 
 
 def _visible_sheets(book: Any) -> list[str]:
-    """Return the names of the tables that the user sees, without hidden sheets and charts."""
+    """Return the names of the tables that the user sees, without hidden sheets and charts.
+
+    Hidden sheets tend to hold lookup lists or old figures, so they are read only by name.
+    """
     from python_calamine import SheetTypeEnum, SheetVisibleEnum
 
     return [
@@ -177,7 +180,10 @@ def _sheet_records(
 
 
 def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
-    """Return the workbook's unpacked size, and whether it is an unmodified distinv export."""
+    """Return the workbook's unpacked size, and whether it is an unmodified distinv export.
+
+    The size exposes a zip bomb before it is unpacked. The cells of an export are taken literally.
+    """
     try:
         archive = ZipFile(file)
     except BadZipFile:  # The xls format is not compressed.
