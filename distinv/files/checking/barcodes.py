@@ -125,7 +125,10 @@ class CodeLookup:
                     self._owners[code].append(item.sku)
 
     def _find(self, code: str) -> list[str]:
-        """Return the SKUs for the most exact spelling of a code that any item has."""
+        """Return the SKUs for the most exact spelling of a code that any item has.
+
+        A UPC also matches its EAN with a leading zero, but an item with the exact code must win.
+        """
         for spelling in spellings(code):
             if skus := self._owners.get(spelling):
                 return skus

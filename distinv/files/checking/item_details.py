@@ -368,7 +368,10 @@ class ItemDetails:
 def _items_after_import(
     rows: Sequence[_Cells], existing: Mapping[str, ItemRow | None], parsed: Iterable[ImportRow]
 ) -> dict[str, ItemRow]:
-    """Return the items of `rows`, with the unit and scale that the `parsed` file gives them."""
+    """Return the items of `rows`, with the unit and scale that the `parsed` file gives them.
+
+    One line can set both a scale and a reorder point, so `1.5` must be read by the new scale.
+    """
     items = {cells.sku: existing.get(cells.sku) or _NEW_ITEM for cells in rows}
     for row in parsed:
         update = row.item

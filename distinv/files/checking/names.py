@@ -370,5 +370,8 @@ def ignoring(table: Table, role: str, cause: str, effect: str, *others: Answer) 
 
 
 def _as_seen(code: str) -> str:
-    """Remove the differences between codes that a person cannot see."""
+    """Remove the differences between codes that a person cannot see.
+
+    An `é` may be stored as one character or as two, and both must find the same item.
+    """
     return normalize("NFC", clean(code))

@@ -192,5 +192,5 @@ def _as_whole(number: ParsedNumber) -> int | None:
 
 
 def _shown(row: ImportRow) -> str:
-    """Return the quantity as the user sees it in the file."""
+    """Return the quantity for a message, without the `=` that marks a numeric cell internally."""
     return row.written.removeprefix("=") or str(row.quantity)
