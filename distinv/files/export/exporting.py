@@ -164,7 +164,11 @@ class ConsistentExport:
                 self._put_points([effect.subject])
 
     def exclude(self, sku: str) -> None:
-        """Remove an item from the export, with its levels and its reorder point."""
+        """Remove an item from the export, with its levels and its reorder point.
+
+        The item was deleted during the export, or is the internal one that describes the
+        partitions.
+        """
         for table in ("levels", "items", "points"):
             self._rows.execute(f"DELETE FROM {table} WHERE sku = ?", (sku,))
 

@@ -54,7 +54,10 @@ def as_text(text: str) -> str:
 
 
 def _resembles_number_or_date(folded: str) -> bool:
-    """Return whether lower-case text has digits, and only words as in `1e5`, `3 pm` or `mar-1`."""
+    """Return whether lower-case text has digits, and only words as in `1e5`, `3 pm` or `mar-1`.
+
+    A spreadsheet would convert such a SKU on opening the file, and its spelling would be lost.
+    """
     if not any(char.isdigit() for char in folded):
         return False
     return all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(folded))

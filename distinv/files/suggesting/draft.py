@@ -107,7 +107,7 @@ def roles_by_heading(
 ) -> dict[str, str]:
     """Return the roles that headings alone suggest. An ambiguous heading gets the role "".
 
-    This needs no rows and asks nothing, so it can propose roles for headings that a layout lacks.
+    An old layout does not say which roles a person chose. Comparing it with these helps to tell.
     """
     wanted = _wanted_by(kind)
     roles: dict[str, str] = {}

@@ -38,7 +38,9 @@ class Marks:
         self.unreadable[row][column] = error_cell(_ERROR_CODES.get(code, "#N/A"))
 
     def add_merged(self, area: MergedArea) -> None:
+        """File a merged cell under its first row, where a pass from the top finds its value."""
         self.merged[area.first_row].append(area)
 
     def hide(self, row: int) -> None:
+        """Record a hidden row. It is still imported, so the report must mention it."""
         self.hidden.append(range(row, row + 1))

@@ -75,7 +75,10 @@ class _ContentHandler:
                 self._marks.unreadable[row][column] = mark
 
     def _unreadable_mark(self) -> Unreadable | None:
-        """Return a mark if the current cell holds an error, or a formula without a result."""
+        """Return a mark if the current cell holds an error, or a formula without a result.
+
+        Such a cell would otherwise look empty, and its line would be skipped instead of rejected.
+        """
         cell = self._cell
         if "error" in (cell.get("calcext:value-type"), cell.get("office:value-type")):
             return error_cell("".join(self.texts).strip() or "#N/A")

@@ -60,7 +60,7 @@ def _may_have_marks(xml: bytes, *, is_stale: bool) -> bool:
 
 
 def _position(reference: str) -> tuple[int, int]:
-    """Return the row and column of a reference such as `B7`."""
+    """Convert a reference to calamine's row and column, which count from 0: `B7` is (6, 1)."""
     letters = reference.rstrip("0123456789")
     row = int(reference[len(letters) :])
     column = 0
