@@ -146,8 +146,8 @@ def test_misread_name_gets_no_stock(
     assert [level.on_hand for level in shop.iter_levels()] == [9]
 
 
-def excel_95(*rows: list[str]) -> bytes:
-    """Return a workbook in cp1251 that does not state its code page."""
+def excel_95(*rows: list[str], encoding: str = "cp1251") -> bytes:
+    """Return a workbook that does not state its code page."""
 
     def record(kind: int, data: bytes = b"") -> bytes:
         return pack("<HH", kind, len(data)) + data
@@ -156,7 +156,8 @@ def excel_95(*rows: list[str]) -> bytes:
     stream += record(0x0A) + record(0x809, pack("<HH4x", 0x500, 16))
     for row, cells in enumerate(rows):
         for column, text in enumerate(cells):
-            stream += record(0x204, pack("<4H", row, column, 0, len(text)) + text.encode("cp1251"))
+            data = text.encode(encoding)
+            stream += record(0x204, pack("<4H", row, column, 0, len(data)) + data)
     return packed({"Workbook": stream + record(0x0A)})
 
 
@@ -168,6 +169,12 @@ def test_encoding_applies_to_excel_95(shop: InventoryStore, path: Path) -> None:
     layout = shop.import_file(path, kind="set", encoding="cp1251", dry_run=True).layout
     shop.import_file(path, kind="set", layout=layout)
     assert shop.available("Ђ-1") == 3
+
+
+def test_shift_jis_covers_windows_characters_in_excel_95(shop: InventoryStore, path: Path) -> None:
+    path.write_bytes(excel_95(["sku", "on_hand"], ["茶碗①", "3"], encoding="cp932"))
+    shop.import_file(path, kind="set", encoding="shift_jis")
+    assert shop.available("茶碗①") == 3
 
 
 def test_guessed_encoding_of_excel_95_is_reported(shop: InventoryStore, path: Path) -> None:

@@ -256,6 +256,8 @@ def legacy_encoding(
     """
     if given:
         encoding = _codec_name(given)
+        if encoding in _SUPERSETS and not _decoded(sample, encoding):
+            encoding = _SUPERSETS[encoding]
         if not _decoded(sample, encoding):
             cause = Message("the file is not in the encoding {encoding!r}", encoding=encoding)
             raise _which_encoding(cause, sample)
