@@ -19,9 +19,15 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest, StorageError, VersionMismatch
+from distinv.errors import InvalidRequest, StorageError, Unavailable, VersionMismatch
 from distinv.files.checking.barcodes import cell_of
-from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
+from distinv.files.export.writing import (
+    Numeral,
+    link_target,
+    replacing,
+    spreadsheet_rows,
+    write_rows,
+)
 from distinv.files.parsing.cells import check_separator
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.inventory.protocol.compatibility import effects_of
@@ -125,11 +131,19 @@ class ConsistentExport:
         return seqs[-1]
 
     async def _catch_up(self, backend: Backend, first_seq: int, last_seq: int) -> None:
-        """Bring the pages that were read since `first_seq` to the state at `last_seq`."""
+        """Bring the pages that were read since `first_seq` to the state at `last_seq`.
+
+        Raises Unavailable if those changes are gone, because the pages would mix different moments.
+        """
         seq = first_seq
         offset = 0
         while seq < last_seq:
             history = await backend.query(query_builders.history((seq, offset), paging.PAGE_ROWS))
+            if history.archived_to or history.lost:
+                text = Message(
+                    "the history was archived or restored during the export; export again"
+                )
+                raise Unavailable(text)
             self._replay(row for row in history.rows if row.seq <= last_seq)
             seq, offset = history.end
 
@@ -209,7 +223,7 @@ class ConsistentExport:
                 metadata = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
                 summary.write_text(json.dumps(metadata) + "\n", "utf-8")
                 # A crash between the two renames must not leave the old summary with new rows.
-                summary_path.unlink(missing_ok=True)
+                link_target(summary_path).unlink(missing_ok=True)
         except OSError as error:
             raise StorageError(
                 Message(

@@ -6,13 +6,14 @@ import csv
 import json
 import os
 import re
+import sys
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
 from typing import Any
 
-from distinv._util.durable import sync_descriptor
+from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
@@ -67,20 +68,61 @@ def _resembles_number_or_date(folded: str) -> bool:
 def replacing(path: Path) -> Iterator[Path]:
     """Yield a temporary path, and rename that file to `path` unless the block raises an exception.
 
-    Raises OSError on failure.
+    Readers thus see either the old file or the whole new one. Raises OSError on failure.
     """
     if path.exists() and not path.is_file():
         # Renaming would replace a device or pipe.
         raise OSError(0, Message("it is not a regular file"))
+    path = link_target(path)
     # The name is unique, so that concurrent writers cannot mix their rows in one file.
     part = path.with_name(f".distinv-{token_hex(8)}.part")
     try:
+        if path.is_file() and _is_own(path):
+            _create_like(part, path.stat())
         yield part
         with part.open("r+b") as written:
             sync_descriptor(written.fileno())
         os.replace(part, path)
     finally:
         part.unlink(missing_ok=True)
+    _sync_rename(path.parent)
+
+
+def link_target(path: Path) -> Path:
+    """Follow symbolic links, since replacing a link would leave its target's readers with old rows.
+
+    A link that is broken, or leads to a read-only directory, is replaced instead. So is another
+    user's link, which could make us overwrite any of our files.
+    """
+    while path.is_symlink() and path.is_file() and _is_own(path):
+        target = path.parent / path.readlink()
+        if not os.access(target.parent, os.W_OK):
+            break
+        path = target
+    return path
+
+
+def _is_own(path: Path) -> bool:
+    """Return whether this user owns a file or link, so that its settings can be trusted."""
+    return sys.platform != "win32" and path.lstat().st_uid == os.geteuid()
+
+
+def _create_like(part: Path, old: os.stat_result) -> None:
+    """Create a file with the old one's group and permissions, so that private rows stay private."""
+    mode = (old.st_mode & 0o777) | 0o600  # We must be able to write the rows.
+    part.touch(mode, exist_ok=False)
+    if sys.platform != "win32":
+        with suppress(OSError):  # We may not be in that group, and FAT has no permissions at all.
+            os.chown(part, -1, old.st_gid)
+            part.chmod(mode)  # The umask may have removed some of them.
+
+
+def _sync_rename(directory: Path) -> None:
+    """Keep a power failure from bringing back the old file, where the system allows that."""
+    if sys.platform != "win32":
+        # Write-only directories and some network drives cannot be synced, but the file is complete.
+        with suppress(OSError):
+            sync_path(directory)
 
 
 def write_rows(
@@ -148,7 +190,7 @@ def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
     """
     if isinstance(value, dict):  # ASCII escapes would make the text up to six times as long.
         return json.dumps(value, sort_keys=True, ensure_ascii=False)
-    if isinstance(value, int) and value >= EXACT_IN_A_CELL:
+    if isinstance(value, int) and value >= EXACT_IN_A_CELL:  # No exported number is negative.
         value = str(value)
     if isinstance(value, Numeral) and int(re.sub("[.,]", "", value)) < EXACT_IN_A_CELL:
         return value

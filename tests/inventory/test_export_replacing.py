@@ -1,0 +1,118 @@
+"""An export keeps what the user set up for the old file, and never writes a mixed snapshot."""
+
+from __future__ import annotations
+
+import os
+import stat
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inventory_kit import DAY_US, CheckedStore, intercept
+from msgspec.structs import replace
+
+from distinv import calls
+from distinv.errors import Unavailable
+from distinv.files.export import writing
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.queries import History
+
+POSIX = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX files")
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Path:
+    path = tmp_path / "stock.csv"
+    path.write_text("old")
+    return path
+
+
+@POSIX
+@pytest.mark.parametrize("mode", [0o600, 0o664])
+def test_export_keeps_permissions(shop: CheckedStore, old: Path, mode: int) -> None:
+    old.chmod(mode)
+    with writing.replacing(old) as part:
+        part.write_text("unfinished")
+        assert stat.S_IMODE(part.stat().st_mode) == mode
+    shop.export(old)
+    assert stat.S_IMODE(old.stat().st_mode) == mode
+
+
+@POSIX
+@pytest.mark.parametrize("name", ["link.csv", "link.csv.json"])
+def test_export_writes_through_link(shop: CheckedStore, old: Path, name: str) -> None:
+    link = old.with_name(name)
+    link.symlink_to(old.name)
+    shop.export(old.with_name("link.csv"))
+    assert link.is_symlink()
+    assert old.read_text() != "old"
+
+
+@POSIX
+def test_export_replaces_link_of_another_user(
+    shop: CheckedStore, old: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    link = old.with_name("link.csv")
+    link.symlink_to(old)
+    monkeypatch.setattr(os, "geteuid", lambda: old.stat().st_uid + 1)
+    shop.export(link)
+    assert not link.is_symlink()
+    assert old.read_text() == "old"
+
+
+@POSIX
+@pytest.mark.parametrize("target", ["link.csv", "gone/stock.csv"])
+def test_export_replaces_broken_link(shop: CheckedStore, tmp_path: Path, target: str) -> None:
+    link = tmp_path / "link.csv"
+    link.symlink_to(target)
+    shop.export(link)
+    assert link.read_text().startswith('"sku"')
+
+
+@POSIX
+def test_replacing_tries_to_sync_the_directory(old: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    synced = []
+
+    def unsupported(descriptor: int) -> None:
+        synced.append((os.fstat(descriptor).st_ino, old.read_text()))
+        raise OSError
+
+    monkeypatch.setattr("distinv._util.durable.sync_descriptor", unsupported)
+    with writing.replacing(old) as part:
+        part.write_text("new")
+    assert synced == [(old.parent.stat().st_ino, "new")]
+
+
+@pytest.mark.parametrize("fault", ["archived", "lost"])
+def test_export_fails_if_its_changes_leave_the_history(
+    shop: CheckedStore, old: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 1)
+    has_sold = False
+
+    def query(ask: Any, prepared: Any) -> Any:
+        nonlocal has_sold
+        result = ask(prepared)
+        if not has_sold:
+            has_sold = True
+            shop.ship({"A": 1, "B": 1})
+            if fault == "archived":
+                archive_everything(shop)
+        if fault == "lost" and isinstance(result, History):
+            return replace(result, rows=(), lost=True)
+        return result
+
+    intercept(shop, "query", query)
+    with pytest.raises(Unavailable, match="export again"):
+        shop.export(old)
+    assert old.read_text() == "old"
+    shop.export(old)
+    assert old.read_text().splitlines()[1:] == ['"A","main",9', '"B","main",4']
+
+
+def archive_everything(shop: CheckedStore) -> None:
+    shop.now.now_us += 7 * DAY_US
+    archive = Archive(shop.seq, fingerprint(shop.machine.last_record(shop.seq)), 0)
+    shop.execute([calls.Call((archive,), None, print)])
