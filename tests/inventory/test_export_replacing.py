@@ -1,9 +1,8 @@
-"""An export keeps what the user set up for the old file, and never writes a mixed snapshot."""
+"""An export replaces the old file as a whole, and never writes a mixed snapshot."""
 
 from __future__ import annotations
 
 import os
-import stat
 import sys
 from pathlib import Path
 from typing import Any
@@ -30,33 +29,9 @@ def old(tmp_path: Path) -> Path:
 
 
 @POSIX
-@pytest.mark.parametrize("mode", [0o600, 0o664])
-def test_export_keeps_permissions(shop: CheckedStore, old: Path, mode: int) -> None:
-    old.chmod(mode)
-    with writing.replacing(old) as part:
-        part.write_text("unfinished")
-        assert stat.S_IMODE(part.stat().st_mode) == mode
-    shop.export(old)
-    assert stat.S_IMODE(old.stat().st_mode) == mode
-
-
-@POSIX
-@pytest.mark.parametrize("name", ["link.csv", "link.csv.json"])
-def test_export_writes_through_link(shop: CheckedStore, old: Path, name: str) -> None:
-    link = old.with_name(name)
-    link.symlink_to(old.name)
-    shop.export(old.with_name("link.csv"))
-    assert link.is_symlink()
-    assert old.read_text() != "old"
-
-
-@POSIX
-def test_export_replaces_link_of_another_user(
-    shop: CheckedStore, old: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_export_replaces_link_and_not_its_target(shop: CheckedStore, old: Path) -> None:
     link = old.with_name("link.csv")
     link.symlink_to(old)
-    monkeypatch.setattr(os, "geteuid", lambda: old.stat().st_uid + 1)
     shop.export(link)
     assert not link.is_symlink()
     assert old.read_text() == "old"

@@ -21,13 +21,7 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, StorageError, Unavailable, VersionMismatch
 from distinv.files.checking.barcodes import cell_of
-from distinv.files.export.writing import (
-    Numeral,
-    link_target,
-    replacing,
-    spreadsheet_rows,
-    write_rows,
-)
+from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
 from distinv.files.parsing.cells import check_separator
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.inventory.protocol.compatibility import effects_of
@@ -223,7 +217,7 @@ class ConsistentExport:
                 metadata = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
                 summary.write_text(json.dumps(metadata) + "\n", "utf-8")
                 # A crash between the two renames must not leave the old summary with new rows.
-                link_target(summary_path).unlink(missing_ok=True)
+                summary_path.unlink(missing_ok=True)
         except OSError as error:
             raise StorageError(
                 Message(

@@ -73,12 +73,9 @@ def replacing(path: Path) -> Iterator[Path]:
     if path.exists() and not path.is_file():
         # Renaming would replace a device or pipe.
         raise OSError(0, Message("it is not a regular file"))
-    path = link_target(path)
     # The name is unique, so that concurrent writers cannot mix their rows in one file.
     part = path.with_name(f".distinv-{token_hex(8)}.part")
     try:
-        if path.is_file() and _is_own(path):
-            _create_like(part, path.stat())
         yield part
         with part.open("r+b") as written:
             sync_descriptor(written.fileno())
@@ -86,35 +83,6 @@ def replacing(path: Path) -> Iterator[Path]:
     finally:
         part.unlink(missing_ok=True)
     _sync_rename(path.parent)
-
-
-def link_target(path: Path) -> Path:
-    """Follow symbolic links, since replacing a link would leave its target's readers with old rows.
-
-    A link that is broken, or leads to a read-only directory, is replaced instead. So is another
-    user's link, which could make us overwrite any of our files.
-    """
-    while path.is_symlink() and path.is_file() and _is_own(path):
-        target = path.parent / path.readlink()
-        if not os.access(target.parent, os.W_OK):
-            break
-        path = target
-    return path
-
-
-def _is_own(path: Path) -> bool:
-    """Return whether this user owns a file or link, so that its settings can be trusted."""
-    return sys.platform != "win32" and path.lstat().st_uid == os.geteuid()
-
-
-def _create_like(part: Path, old: os.stat_result) -> None:
-    """Create a file with the old one's group and permissions, so that private rows stay private."""
-    mode = (old.st_mode & 0o777) | 0o600  # We must be able to write the rows.
-    part.touch(mode, exist_ok=False)
-    if sys.platform != "win32":
-        with suppress(OSError):  # We may not be in that group, and FAT has no permissions at all.
-            os.chown(part, -1, old.st_gid)
-            part.chmod(mode)  # The umask may have removed some of them.
 
 
 def _sync_rename(directory: Path) -> None:
