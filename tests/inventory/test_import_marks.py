@@ -156,3 +156,45 @@ def test_undo_keeps_sales_whose_keys_extend_the_imports_id(shop: Shop, kind: str
     shop.ship({"B": 2}, note="gift wrap", idempotency_key="shop:1041")
     shop.undo_import("shop")
     assert shop.sold() == [0, 3, 0]
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust", "set", "orders"])
+@pytest.mark.parametrize("number", [0, 2, 7, 1041])
+def test_undo_keeps_receipts_whose_keys_extend_the_id(shop: Shop, kind: str, number: int) -> None:
+    shop.receive({"B": 1}, note="by van", idempotency_key="shop:40")
+    load(shop, kind, PLAIN, "7,A,5", import_id="shop")
+    receipt = shop.receive({"B": 2}, note="by van", idempotency_key=f"shop:{number}")
+    notes = shop.undo_import("shop").notes
+    assert shop.sold() == [0, -3, 0]
+    assert any(str(receipt.seq) in note and "not undone" in note for note in notes)
+
+
+@pytest.mark.parametrize("first_note", ["", "pallet"])
+def test_undo_takes_a_last_batch_whose_rows_have_notes(shop: Shop, first_note: str) -> None:
+    rows = [f"A,1,{first_note}"] * 500 + ["B,1,by van"]
+    load(shop, "receive", "sku,quantity,note", *rows, import_id="shop")
+    shop.undo_import("shop")
+    assert shop.sold() == [0, 0, 0]
+
+
+@pytest.mark.parametrize("valid_rows", [0, 1])
+def test_undo_takes_a_batch_that_follows_skipped_rows(shop: Shop, valid_rows: int) -> None:
+    rows = ["A,1,pallet"] * valid_rows + ["UNKNOWN,1,pallet"] * 1000 + ["B,1,pallet"]
+    load(shop, "receive", "sku,quantity,note", *rows, import_id="shop", on_error="skip")
+    notes = shop.undo_import("shop").notes
+    assert (shop.sold(), len(notes)) == ([0, 0, 0], valid_rows)
+
+
+def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(shop: Shop) -> None:
+    for number in 1, 2:
+        shop.receive({"B": 1}, note="by van", idempotency_key=f"shop:{number}")
+    shop.undo_import(shop.load(PLAIN, "7,A,5", import_id="shop").import_id)
+    assert shop.sold() == [0, -2, 0]
+
+
+def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: Shop) -> None:
+    no_op = [calls.adjust({"A": units}, reason="split", note="import shop") for units in (1, -1)]
+    shop.execute(no_op, idempotency_key="shop:1")
+    shop.set_on_hand("B", 7, force=True, note="top shelf", idempotency_key="shop:2")
+    shop.undo_import("shop")
+    assert shop.sold() == [0, 0, 0]

@@ -46,7 +46,7 @@ from distinv.files.booking.importing import (
     ShowProgress,
     in_parts,
 )
-from distinv.files.booking.marks import note_of_import, note_of_unkeyed_row
+from distinv.files.booking.marks import SPLIT, note_of_import, note_of_unkeyed_row
 from distinv.files.booking.reimport import without_booked
 from distinv.files.booking.tally import WITH_A_TOTAL
 from distinv.files.checking.names import Problem
@@ -70,8 +70,6 @@ from distinv.inventory.protocol.rejections import Reason, reason_of
 
 BATCH_ROWS = 500
 """Maximum number of rows per batch. A server takes about 4 ms to apply a full batch."""
-SPLIT = "split"
-"""The reason of the no-op which uses a batch's key to record that it is sent in parts."""
 
 
 @frozen

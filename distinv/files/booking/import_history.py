@@ -18,7 +18,8 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import Unavailable
 from distinv.files.booking.import_run import ItemChange, Movement, PointChange, Reset, Run
-from distinv.files.booking.marks import BatchId, PastCommand, undone_key
+from distinv.files.booking.lookalikes import Outline, origin_of
+from distinv.files.booking.marks import SPLIT, BatchId, PastCommand, undone_key
 from distinv.inventory.protocol.history import (
     SALE_KINDS,
     Counted,
@@ -117,8 +118,8 @@ class ImportHistory:
         self._time_us = row.time_us
         batch = command.batch()
         if batch and batch.import_id == self.import_id:
-            is_foreign_sale = self.run.numbers_sales is False and _is_numbered_sale(batch, command)
-            if (is_foreign_sale and not batch.is_marked) or self._only_quotes_id(row, command):
+            is_foreign = self._only_shares_key(row, batch, command)
+            if is_foreign or self._only_quotes_id(row, command):
                 batch = None
         if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
             self._read_batch(row, batch, command)
@@ -127,6 +128,55 @@ class ImportHistory:
         # This comes last, because the steps above compare with the catalog before the command.
         for effect in command.effects:
             self._update_catalog(effect)
+
+    def _only_shares_key(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> bool:
+        """Return whether another program sent a command with a key such as `ID:7`.
+
+        The judgment can be wrong, so the run keeps the seq for the report of the undo.
+        """
+        run = self.run
+        if batch.is_marked:
+            return False
+        if _is_numbered_sale(batch, command):
+            return run.numbers_sales is False
+        if run.last_batch is None or batch.number in run.batches:  # A repeat begins another run.
+            return False
+        outline = self._outline_of(row, batch, command)
+        if outline is None:
+            return False
+        origin = origin_of(outline, run.last_batch)
+        if origin == "other" and outline.number != 1:  # A second file with this id starts at 1.
+            run.foreign_seqs.append(row.seq)
+            return True
+        if origin != "import":
+            run.doubtful_seqs.append(row.seq)
+        return False
+
+    def _outline_of(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> Outline | None:
+        """Outline a command for comparison, or return None if it would mislead.
+
+        A no-op or a part of a split batch does not resemble the other batches, and a batch without
+        a key has no number.
+        """
+        if not command.key or batch.number.endswith(("a", "b")):
+            return None
+        first, *further = command.operations()
+        if batch.is_marked and first.about.reason == SPLIT:
+            return None
+        if first.item and not further and is_same(first.item, self.items.get(first.item.sku)):
+            return None
+        return Outline.of(row, batch, command)
+
+    def _drop_earlier_lookalikes(self, first_batch: Outline) -> None:
+        """Forget the commands with similar keys that another program sent before the import."""
+        earlier = self.run.unproven
+        if earlier and all(origin_of(command, first_batch) == "other" for command in earlier):
+            self.run = Run()
+            self.run.foreign_seqs = [command.seq for command in earlier]
+        else:  # Batch 1 may have been overtaken during an outage.
+            for command in earlier:
+                if origin_of(command, first_batch) != "import":
+                    self.run.doubtful_seqs.append(command.seq)
 
     def _only_quotes_id(self, row: HistoryRow, command: PastCommand) -> bool:
         """Return whether a command without a key has the import's note, but is not its batch.
@@ -184,6 +234,9 @@ class ImportHistory:
         if self._begins_another_run(row, batch):
             self.run = Run()
             self.earlier_runs += 1
+        outline = self._outline_of(row, batch, command)
+        if outline and outline.number <= 1 and not self.run.has_keys:
+            self._drop_earlier_lookalikes(outline)
         self._drop_foreign_sales(batch, command)
         run = self.run
         run.batches.add(batch.number)
@@ -195,6 +248,15 @@ class ImportHistory:
         # An import without keys uses one only for a batch in which no note names the import.
         if command.key and batch.is_marked:
             run.has_keys = True
+        if run.is_certain:
+            run.last_batch = outline
+        if outline and not run.has_keys and not _is_numbered_sale(batch, command):
+            run.unproven.append(outline)
+        self._add_changes(row, command)
+
+    def _add_changes(self, row: HistoryRow, command: PastCommand) -> None:
+        """Remember the stock, items and stocktake that a batch changed, for an undo to restore."""
+        run = self.run
         for effect in command.effects:
             subject = effect.subject
             if isinstance(subject, Reversed | PartlyReversed) and subject.seq in run.movements:

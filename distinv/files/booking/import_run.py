@@ -11,6 +11,7 @@ from typing import NamedTuple
 from attrs import Factory, define
 
 from distinv._util.messages import Message
+from distinv.files.booking.lookalikes import Outline
 from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
 
@@ -109,6 +110,14 @@ class Run:
         """Whether the batches are sales with numbered keys, or None until one has moved stock."""
         self.is_certain = False
         """Whether this is an import, and not just commands with similar keys."""
+        self.last_batch: Outline | None = None
+        """The batch with which the next command is compared if only its key names the import."""
+        self.unproven: list[Outline] = []
+        """The commands that were taken for batches before any note named the import."""
+        self.foreign_seqs: list[int] = []
+        """Commands that have a key like a batch's, but were judged not to be the import's."""
+        self.doubtful_seqs: list[int] = []
+        """Commands that count as batches, although another program may have sent them."""
         self.stocktake: int | None = None
         """The stocktake in which the import recorded counts."""
         self.movements: dict[int, Movement] = {}

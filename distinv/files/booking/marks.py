@@ -35,6 +35,8 @@ _SHARE_KEY = "distinv:share:"
 """Start of the key that replaces a command's own in all but the last of its partitions."""
 ORDER_KEY = "import-order/"
 """Start of the key of each command of an `orders` import. Only the note names the import."""
+SPLIT = "split"
+"""The reason of the no-op which uses a batch's key to record that it is sent in parts."""
 _UNDO_KEY = "undo-import/"
 _UNDO_REFERENCE = "undo import "
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
@@ -175,6 +177,10 @@ class PastCommand(NamedTuple):
         work = [effect for effect in effects if effect.kind in _OPERATIONS or effect.lines]
         return cls(work, key)
 
+    def operations(self) -> list[Effect]:
+        """Return the effects that the sender asked for. The servers' own have no note to read."""
+        return [effect for effect in self.effects if effect.kind in _OPERATIONS]
+
     def undone_import(self) -> str:
         """Return the id of the import that the command undoes, or "" if no undo has sent it."""
         if not self.key.startswith(_UNDO_KEY) or not self.effects:
@@ -183,7 +189,7 @@ class PastCommand(NamedTuple):
 
     def batch(self) -> BatchId | None:
         """Return the command's place in an import, or None if no import can have sent it."""
-        operations = [effect for effect in self.effects if effect.kind in _OPERATIONS]
+        operations = self.operations()
         if not operations:
             return None
         if self.key.startswith(ORDER_KEY):

@@ -54,6 +54,8 @@ from distinv.model import MAIN, Line, UndoReport
 _BATCH_ITEMS = 50
 """Maximum number of items per command."""
 
+_SEQS_SHOWN = 10
+
 _MAY_PASS = (
     AlreadyExists,
     IdempotencyKeyReused,
@@ -137,6 +139,7 @@ class _Undo:
             self._notes.append(note)
         if run.is_undone:
             self._notes.append(Message("this import was undone before, entirely or in part"))
+        self._note_lookalikes()
         if run.movements:
             await self._undo_movements()
         else:
@@ -146,6 +149,23 @@ class _Undo:
         changes = run.taken_back.copy()
         changes.subtract(taken_back_before)
         return self._report(changes, run.reverted - reverted_before)
+
+    def _note_lookalikes(self) -> None:
+        """Name the commands whose sender had to be guessed, so that a person can check them."""
+        run = self._history.run
+        if run.foreign_seqs:
+            note = Message(
+                "commands whose keys only resemble the import's are not undone (seq {seqs})",
+                seqs=_listed(run.foreign_seqs),
+            )
+            self._notes.append(note)
+        if run.doubtful_seqs:
+            note = Message(
+                "some commands count as part of the import only because of their keys; check that "
+                "no other program sent them (seq {seqs})",
+                seqs=_listed(run.doubtful_seqs),
+            )
+            self._notes.append(note)
 
     async def _undo_movements(self) -> None:
         """Reverse the changes of stock. Mark the import as undone even if none can be reversed."""
@@ -293,3 +313,9 @@ class _Undo:
     async def _first_item(self, *, prefix: str) -> ItemRow | None:
         items, _ = await self._backend.query(query_builders.item_rows(prefix, None, 1))
         return items[0] if items else None
+
+
+def _listed(seqs: Sequence[int]) -> str:
+    """List only the first seqs for a note, because another program may have sent thousands."""
+    shown = ", ".join(map(str, seqs[:_SEQS_SHOWN]))
+    return shown if len(seqs) <= _SEQS_SHOWN else f"{shown}, ..."
