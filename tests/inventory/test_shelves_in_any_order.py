@@ -86,3 +86,18 @@ def test_simulator_expects_the_new_line_and_not_the_former_one():
     _compare("1", Result(receipt, None, [("counts", plain(last_count(answer, None)))]), answer)
     with pytest.raises(SafetyViolation):
         _compare("1", Result(receipt, None, []), answer)
+
+
+def test_added_shelf_leaves_the_budget_to_a_later_operation(monkeypatch):
+    shop = History(protocol=5)
+    morning = shop.moment()
+    shop.run(sell(2))
+    for _ in range(30):
+        shop.run(calls.receive({"CUP": 1}))
+    stocktake = shop.open_stocktake()
+    shop.run(calls.record_count(stocktake, {"CUP": 30}))
+    monkeypatch.setattr(timeline, "BUDGET", 200)
+    shelf = calls.record_count(stocktake, {"CUP": 0}, add=True, occurred_at=morning)
+    line = calls.record_count(stocktake, {"MUG": 10}, occurred_at=morning)
+    shop.run(calls.execute([shelf, line]))
+    assert shop.variance(stocktake) == 0

@@ -109,12 +109,13 @@ def _at_earlier_time(
     The line stays as it is if that stock is unknown, or if a newer figure has replaced it, because
     the later shelves would be lost too. The client then sees the unused time, and warns.
     """
-    if Timeline.of(transaction).is_exhausted:
-        return line
-    try:
-        earlier = earlier_line(line.counted)
-    except OperationRejected:
-        return line
+    with Timeline.optional(transaction) as timeline:
+        if timeline.is_exhausted:
+            return line
+        try:
+            earlier = earlier_line(line.counted)
+        except OperationRejected:
+            return line
     return line if earlier.superseded else earlier
 
 

@@ -62,17 +62,13 @@ def record_lines(
         counted[line.sku] = counted.get(line.sku, 0) + line.quantity
     old_lines = {line.sku: line for line in row.lines}
     new_lines: dict[str, CountLineRow] = {}
-    summed: dict[str, LevelCell] = {}
     for sku, quantity in sorted(counted.items()):
         cell = transaction.tables.level(sku, row.location)
         if isinstance(operation, AddToCount) and sku in old_lines:
-            new_lines[sku] = _with_units_added(transaction, old_lines[sku], cell, quantity)
-            summed[sku] = cell
+            summed = _with_units_added(transaction, old_lines[sku], cell, quantity)
+            new_lines[sku] = date_sum(cell, summed)
         else:
             new_lines[sku] = new_line(cell, quantity)
-    # Sums come last, because they can do without the budget for history, and new lines cannot.
-    for sku, cell in summed.items():
-        new_lines[sku] = date_sum(cell, new_lines[sku])
     lines = old_lines | new_lines
     if len(lines) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)

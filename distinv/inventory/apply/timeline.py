@@ -11,6 +11,7 @@ no heartbeats meanwhile, so the budget must take well under `Timing.suspect_floo
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 import msgspec
@@ -234,6 +235,25 @@ class Timeline:
         if not isinstance(transaction.timeline, cls):
             transaction.timeline = cls(transaction)
         return transaction.timeline
+
+    @classmethod
+    @contextmanager
+    def optional(cls, transaction: Transaction) -> Iterator[Timeline]:
+        """Charge the reads in this block to a second budget, so that they get nothing rejected.
+
+        That budget is half as large, because a command may spend both.
+        """
+        spare = transaction.optional_timeline
+        if not isinstance(spare, cls):
+            spare = cls(transaction)
+            spare._budget_left = BUDGET // 2
+            transaction.optional_timeline = spare
+        regular = transaction.timeline
+        transaction.timeline = spare
+        try:
+            yield spare
+        finally:
+            transaction.timeline = regular
 
     @property
     def is_exhausted(self) -> bool:

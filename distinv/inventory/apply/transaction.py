@@ -75,6 +75,8 @@ class Transaction(msgspec.Struct):
     """The calls that undo the changes so far. They are kept only if `undoable` is set."""
     timeline: object = None
     """The `Timeline` of a command that has read the history."""
+    optional_timeline: object = None
+    """The `Timeline` for the reads that the command can do without. See `Timeline.optional`."""
 
     def undo(self) -> None:
         """Roll back every operation applied so far."""
