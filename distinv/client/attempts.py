@@ -20,7 +20,6 @@ keys move to a Bloom filter and stay in doubt. An overflow can thus turn "not ap
 from __future__ import annotations
 
 import os
-import re
 from _thread import RLock
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
@@ -29,7 +28,7 @@ from typing import TypeAlias, TypeVar
 
 import msgspec
 
-from distinv._util.messages import RESOLVE_ADVICE, Message
+from distinv._util.messages import RESOLVE_ADVICE, Message, default_text
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -37,6 +36,7 @@ from distinv.errors import (
     NotFound,
     OutcomeUnknown,
     Rejected,
+    TimedOut,
     Unavailable,
     VersionMismatch,
 )
@@ -379,9 +379,11 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     This is used if an earlier attempt with the same key may have been applied.
     """
     advice = RESOLVE_ADVICE if parse_session_key(key) is None else "Try to resolve it again."
-    # "Not applied" holds only for this call, and would contradict the message's first sentence.
-    sentences = re.split(r"(?<=\.) ", str(cause))
-    why = "".join(f" {sentence}" for sentence in sentences if "not applied" not in sentence)
+    # The default texts of these two add only "not applied" to their codes. That holds for this call
+    # alone, and would contradict the message's first sentence.
+    has_own_text = str(cause) != default_text(type(cause))
+    denies_outcome = type(cause) in (Unavailable, TimedOut) and not has_own_text
+    why = "" if denies_outcome else f" {cause}"
     text = Message(
         "Another attempt with this idempotency key may have been applied. Its outcome could not "
         "be determined ({code}).{why} {advice}",

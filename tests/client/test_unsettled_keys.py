@@ -292,9 +292,13 @@ def test_failed_retry_raises_outcome_unknown_except_for_config_errors(
 
 
 def test_unknown_outcome_message_never_says_not_applied() -> None:
-    for cause in (TimedOut(), Unavailable(), NoServer("It was not applied. Open a new client.")):
-        assert "not applied" not in str(attempts.still_unknown(KEY, cause))
-    assert "Open a new client." in str(attempts.still_unknown(KEY, cause))
+    for kind in (Unavailable, TimedOut, *Unavailable.__subclasses__(), *NoServer.__subclasses__()):
+        assert "not applied" not in str(attempts.still_unknown(KEY, kind()))
+
+
+def test_unknown_outcome_message_keeps_a_cause_whatever_its_wording() -> None:
+    cause = NoServer("Server 2 has not applied the upgrade. Open a new client.")
+    assert str(cause) in str(attempts.still_unknown(KEY, cause))
 
 
 def test_rejection_leaves_the_outcome_of_a_concurrent_attempt_unknown() -> None:
