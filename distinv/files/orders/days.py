@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from functools import lru_cache
 
 _TIME = re.compile(r"[ T,]*\d\d?:\d\d.*|[();]")
 """Matches the time of day, and the characters that delimit a day in the ledger."""
@@ -25,11 +26,16 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
     """
     if not date:
         return ""
-    day = _TIME.sub("", str(date)[:40]).strip()
+    return _day_with_statuses(str(date)[:40], str(list(statuses.values()))[:80])
+
+
+@lru_cache(256)
+def _day_with_statuses(date: str, statuses: str) -> str:
+    """Do the work of `day_of`. It is cached, because each line of an order repeats the date."""
+    day = _TIME.sub("", date).strip()
     if not re.search(r"\w", day) or not day.isprintable():
         return ""
-    status_text = str(list(statuses.values()))[:80].lower()
-    words = " ".join(_WORD.findall(status_text))
+    words = " ".join(_WORD.findall(statuses.lower()))
     return f"{day}; {words}" if words else day
 
 

@@ -90,7 +90,9 @@ class OrderStatuses:
         counts_returns = "returned_quantity" in values and not is_blank(values["returned_quantity"])
         cells = []
         for role in ("status", "cancelled"):
-            for heading, value in values.get(role, {}).items():
+            if role not in values:
+                continue
+            for heading, value in values[role].items():
                 if cell := _cell(heading, str(value).strip()[:100], role):
                     cells.append(cell)
         line = LineFacts(tuple(cells), place, negative, counts_returns)
