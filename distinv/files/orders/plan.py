@@ -249,22 +249,19 @@ def _due_returns(
 
 def _unmatched_question(order: Order, row: ImportRow, *, is_doubtful: bool) -> Question:
     """Ask about a return without a sale or, if `is_doubtful`, one that may be booked already."""
+    returned = {"reference": order.reference, "quantity": row.quantity, "sku": row.sku}
     if is_doubtful:
         text = Message(
             "{reference!r} returns {quantity} of {sku!r}, but order {sale!r} already has a return "
             "or cancellation, possibly of the same units",
-            reference=order.reference,
-            quantity=row.quantity,
-            sku=row.sku,
+            **returned,
             sale=order.sale_of(row),
         )
     else:
         text = Message(
             "{reference!r} returns {quantity} of {sku!r}, but no sale with that many units left "
             "can be found",
-            reference=order.reference,
-            quantity=row.quantity,
-            sku=row.sku,
+            **returned,
         )
     answers = (
         answer(Message("leave such returns out"), unmatched_returns="skip"),
