@@ -12,6 +12,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
+from time import time_ns
 from typing import Any, Protocol, TypeVar
 
 from distinv.api.arguments import Timeout
@@ -72,6 +73,10 @@ class Backend(ABC):
     @abstractmethod
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
+
+    def clock_us(self) -> int:
+        """Return the caller's present time. A store can be given a clock of its own."""
+        return time_ns() // 1_000
 
     def cluster_of(self, sku: str) -> Backend:
         """Return the backend whose history has this SKU's commands: its partition, or this one."""

@@ -270,6 +270,10 @@ class StoreBackend(Backend):
             return WATCH_WAIT_S
         return min(WATCH_WAIT_S, max(0, due_us - self._now()) / SECOND)
 
+    def clock_us(self) -> int:
+        with self._checked_lock():
+            return self._now()
+
     def _now(self) -> int:
         return self._clock.now(self.machine.time_us)
 

@@ -262,6 +262,37 @@ def test_one_lost_unit_among_agreeing_counts_does_not_stop_orders(shop, warnings
     assert (shop.load("orders", *rows).applied, len(warnings())) == (3, 1)
 
 
+@pytest.mark.parametrize(("lost", "sold"), [(1, 1), (3, 1), (9, 4)])
+def test_loss_found_in_the_morning_does_not_stop_the_days_orders(shop, lost, sold, warnings):
+    shop.at(7).count_mugs(20 - lost)
+    shop.load("orders", LINES["orders"] | {"quantity": sold, "Date": "2026-03-02"})
+    assert (shop.mugs, len(warnings())) == (20 - lost - sold, 1)
+
+
+@pytest.mark.parametrize("is_booked", [True, False])
+def test_return_that_needs_no_command_is_not_asked_about(shop, is_booked, warnings):
+    shop.put_item("CUP")
+    shop.receive({"CUP": 5})
+    shop.purchase({"CUP": 2, "MUG": 5} if is_booked else {"CUP": 2}, reference="17")
+    old = {"reference": "17", "sku": "MUG", "quantity": -2, "Zorp": MORNING}
+    shop.load("orders", old, unmatched_returns="skip")
+    shop.count_mugs(shop.mugs + 2)
+    report = shop.load("orders", old, old | {"sku": "CUP"}, unmatched_returns="skip")
+    assert (report.applied, warnings()) == (1, [])
+
+
+def test_date_after_a_quiet_month_is_read_as_today(shop):
+    shop.file.write_text("reference,sku,quantity,Date\n17,MUG,5,03/04/2026 08:00\n")
+    shop.at(48 + 12).count_mugs(15)  # On 4 March. The import runs on 3 April.
+    assert shop.at(32 * 24 + 20).import_file(shop.file, kind="orders").applied == 1
+
+
+def test_time_of_day_that_is_yet_to_come_means_yesterday(shop, warnings):
+    shop.overtake("count")
+    shop.load("count", LINES["count"] | {"Counted at": "22:00"})
+    assert len(warnings()) == 1
+
+
 def test_answer_holds_on_a_night_when_its_column_is_empty(shop):
     shop.overtake("orders")
     row = LINES["orders"] | {"Zorp": "", "Date": MORNING}

@@ -85,6 +85,8 @@ class OrderBooking:
         """The orders that are simply to be sold. They can be many, so they are kept on disk."""
         self._others: list[Order] = []
         """The other orders that need a command. They go first, since they can add to the stock."""
+        self._planned_returns: list[ImportRow] = []
+        """The lines of returns, reduced to the units that are not booked yet."""
         self._early: set[str] = set()
         """The orders that a return names. They are among the others, even if they are spooled."""
         self._cancelled: list[Order] = []
@@ -258,6 +260,7 @@ class OrderBooking:
                 self._job.settle(order, plan)
             elif self._job.accepts(order, plan):
                 self._others.append(order)
+                self._planned_returns += _datable_returns(plan)
                 yield order, plan
         for order in self._plain_sales():
             yield order, Plan(order.rows["sold"])
@@ -267,9 +270,7 @@ class OrderBooking:
 
         A sale's rows get the number of its first line, because often only that line has a date.
         """
-        for order in self._others:
-            # A return that is only a column of its order's line has no date of its own.
-            yield from [row for row in order.of("return") if not row.column]
+        yield from self._planned_returns
         new = (order for order in self._others if not self._ledger.has(order.reference))
         plain = (order for order in self._spooled() if order.reference not in self._early)
         for order in chain(new, plain):
@@ -441,6 +442,14 @@ class OrderBooking:
             for line in order.lines:
                 job.tally.reject(line, error.code, text_of(error))
         job.reject_order(order)
+
+
+def _datable_returns(plan: Plan) -> Iterator[ImportRow]:
+    """Yield the returns as they will be booked, since only their dates can change the stock."""
+    for back in plan.back:
+        # A return that is only a column of its order's line has no date of its own.
+        if back.row is not None and not back.row.column:
+            yield replace(back.row, location=back.location, quantity=back.quantity)
 
 
 def _causes(order: Order, plan: Plan) -> list[ImportRow]:

@@ -40,6 +40,10 @@ class _EarlyLevel:
         """Return whether a variance has the direction of these rows, and at least their size."""
         return variance >= self.moved if self.moved > 0 else variance <= self.moved
 
+    def explains(self, variance: int) -> bool:
+        """Return whether these rows account for most of a variance, unlike 1 sold of 3 missing."""
+        return self.is_covered_by(variance) and abs(variance) < 2 * abs(self.moved)
+
     def may_be_in(self, variance: int | None) -> bool:
         """Return whether a variance is unknown, or too large to show that the rows came later."""
         if variance is None or self.is_covered_by(2 * variance):
@@ -65,7 +69,7 @@ class MovementCheck:
                 self._counts[count.sku, count.location] = count
         return bool(self._counts)
 
-    async def doubt(self, times: LineTimes, now_us: int) -> Doubt | None:
+    async def doubt(self, times: LineTimes, end_us: int) -> Doubt | None:
         """Return a row that may precede its level's count, and a serious one if there is any."""
         if times.earliest_us >= max(count.time_us for count in self._counts.values()):
             return None
@@ -82,13 +86,14 @@ class MovementCheck:
                 earlier.append(level)
                 if level.may_be_in(variance):
                     seen.append(level)
-            if variance is not None and level.is_covered_by(variance):
+            if variance is not None and level.explains(variance):
                 explained.append(level)
         # Every stocktake has a few variances, so one level among many proves nothing.
         if seen and 2 * len(seen) >= len(earlier):
             return Doubt(seen[0].row, is_serious=True)
         # A date on the day of the count proves nothing, and one lost unit can resemble a sale.
-        if 2 * len(explained) > len(sample):
+        explained_units = sum(abs(level.moved) for level in explained)
+        if 2 * len(explained) > len(sample) and explained_units > 1:
             return Doubt(explained[0].row, is_serious=True)
         return Doubt((seen or levels)[0].row, is_serious=False)
 

@@ -108,12 +108,12 @@ class SheetCheck:
         self.is_incomplete = False
         """Whether too much has been booked since a recent time to check every level."""
 
-    async def doubt(self, times: LineTimes, now_us: int) -> Doubt | None:
-        """Return a row whose level has changed since its time. `now_us` is the ledger's end."""
-        if times.earliest_us >= now_us:
+    async def doubt(self, times: LineTimes, end_us: int) -> Doubt | None:
+        """Return a row whose level has changed since its time. `end_us` is the ledger's end."""
+        if times.earliest_us >= end_us:
             return None
-        levels = await self._backend.run_blocking(partial(self._levels, times, now_us))
-        is_recent = times.are_recent(now_us)
+        levels = await self._backend.run_blocking(partial(self._levels, times, end_us))
+        is_recent = times.are_recent(end_us)
         reads_far = is_recent and not self._is_brief
         unread = list(levels.values())
         if len(levels) > _SINGLE_LEVELS:
@@ -122,6 +122,8 @@ class SheetCheck:
             else:  # A sample of the levels that those pages lack may still show a change.
                 self.is_incomplete |= is_recent
                 unread = [level for level in unread if level.on_hand is None]
+                if is_recent and _lead_of_current(levels.values()) > _SINGLE_LEVELS:
+                    unread = []  # The sample could not change the vote.
         for level in unread[:_SINGLE_LEVELS]:
             if not await self._read_level(
                 level, _LIMITS_FOR_RECENT if reads_far else _LIMITS_FOR_OLD
@@ -129,13 +131,13 @@ class SheetCheck:
                 self.is_incomplete |= is_recent
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
 
-    def _levels(self, times: LineTimes, now_us: int) -> dict[Key, _Level]:
+    def _levels(self, times: LineTimes, end_us: int) -> dict[Key, _Level]:
         """Return the levels whose time precedes the ledger's end, with their shelves added up."""
         levels: dict[Key, _Level] = {}
         for row in self._rows():
             key = key_of(row)
             period = times.of(row.line)
-            if period is not None and period.start_us < now_us:
+            if period is not None and period.start_us < end_us:
                 level = levels.setdefault(key, _Level(row, period))
                 level.period = min(level.period, period)
             if key in levels:
@@ -174,6 +176,12 @@ class SheetCheck:
             if page.next is None or any(entry.at <= earliest for entry in page):
                 return True
         return False
+
+
+def _lead_of_current(levels: Iterable[_Level]) -> int:
+    """Count how many more levels vote for current figures than for old ones, to stop early."""
+    affected = [level for level in levels if level.is_affected]
+    return sum(level.fits_now for level in affected) - sum(level.fits_then for level in affected)
 
 
 def _judge(affected: list[_Level], is_recent: bool) -> Doubt | None:

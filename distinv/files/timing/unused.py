@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
-from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
 from typing import NamedTuple
@@ -127,14 +126,15 @@ async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> Non
     text = time_in_title(table)
     if not text:
         return
-    now_us = await _ledger_end_us(backend)
+    end_us = await _ledger_end_us(backend)
+    now_us = max(end_us, backend.clock_us())  # The servers' clock may be ahead.
     last_line = await backend.run_blocking(
         lambda: max((row.line for row in table.cell_rows()), default=0)
     )
     written = WrittenTimes([(last_line, text)])
     readings = [LineTimes(written, order) for order in (DAY_FIRST, MONTH_FIRST)]
     likeliest = min(readings, key=lambda times: abs(times.latest_us - now_us))
-    doubt = await check.doubt(likeliest, now_us)
+    doubt = await check.doubt(likeliest, end_us)
     if doubt is not None:
         note = Message(
             "the stock of {sku!r} has changed since the time in the title ({text!r}); if it was "
@@ -175,39 +175,51 @@ async def _findings(
     backend: Backend, columns: list[TimeColumn], check: SheetCheck | MovementCheck
 ) -> list[_Finding]:
     """Check each column that can hold the times of past events."""
-    now_us = await _ledger_end_us(backend)
-    future_us = max(now_us, time_us_of(datetime.now(UTC))) + DAY_US
+    end_us = await _ledger_end_us(backend)
+    now_us = max(end_us, backend.clock_us())  # The servers' clock may be ahead.
     findings = []
     for column in columns:
-        readings = await backend.run_blocking(partial(_readings, column, now_us))
+        readings = await backend.run_blocking(partial(_readings, column, now_us, end_us))
         likeliest = readings[0]
-        if likeliest.are_mostly_after(future_us):
+        if likeliest.are_mostly_after(now_us + DAY_US):
             continue  # These are expiry dates or due dates.
-        doubt = await check.doubt(likeliest, now_us)
+        doubt = await check.doubt(likeliest, end_us)
         is_order_open = len(readings) > 1 and abs(likeliest.latest_us - now_us) > RECENT_US
-        if doubt is None and is_order_open and (other := await check.doubt(readings[1], now_us)):
+        if doubt is None and is_order_open and (other := await check.doubt(readings[1], end_us)):
             doubt = Doubt(other.row, is_serious=False)
         findings.append(_Finding(column, doubt, [reading.order for reading in readings]))
     return findings
 
 
 async def _ledger_end_us(backend: Backend) -> int:
-    """Return the time of the last movement, or the present if the ledger shows none."""
+    """Return the time of the last movement, or else the present. No later date needs a check."""
     page = await backend.query_page(
         lambda after: query_builders.ledger(after=after, newest_first=True, limit=1), None
     )
-    return time_us_of(max([entry.at for entry in page], default=datetime.now(UTC)))
+    return max([time_us_of(entry.at) for entry in page], default=backend.clock_us())
 
 
-def _readings(column: TimeColumn, now_us: int) -> list[LineTimes]:
-    """Read a column in each possible order of day and month. The one nearest to now comes first."""
-    cells = column.cells()
-    if column.day_place is None:  # A time of day alone most likely means the latest day.
-        day = datetime_of(now_us).astimezone().date()
-        cells = ((line, f"{day} {cell}" if cell.strip() else "") for line, cell in cells)
-    written = WrittenTimes(cells)
+def _readings(column: TimeColumn, now_us: int, end_us: int) -> list[LineTimes]:
+    """Read a column in each possible order of day and month, as 03/04 can be March or April.
+
+    Files are mostly fresh, so the reading nearest to now comes first. `end_us` is the ledger's end.
+    """
+    if column.day_place is None:
+        # Times of day get the day of the last movement, since on a later day they change nothing.
+        times = _on_day_of(end_us, column)
+        if times.are_mostly_after(now_us):  # Last night's sheet is imported in the morning.
+            times = _on_day_of(end_us - DAY_US, column)
+        return [times]
+    written = WrittenTimes(column.cells())
     readings = [LineTimes(written, order) for order in written.spelling().orders]
     return sorted(readings, key=lambda times: abs(times.latest_us - now_us))
+
+
+def _on_day_of(time_us: int, column: TimeColumn) -> LineTimes:
+    """Give cells such as `08:00` a local day, so that they can be compared with the ledger."""
+    day = datetime_of(time_us).astimezone().date()
+    cells = ((line, f"{day} {cell}" if cell.strip() else "") for line, cell in column.cells())
+    return LineTimes(WrittenTimes(cells), order="")
 
 
 def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> None:
