@@ -272,6 +272,20 @@ def test_store_behind_a_relative_link_follows_its_renamed_directory(
         assert units_after_a_crash(renamed / path.name) == 1
 
 
+def test_store_keeps_its_lock_when_only_the_directory_of_its_link_moves(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in "app", "retired":
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir(tmp_path / "app")
+    Path("link").symlink_to(path)
+    with InventoryStore("link") as store:
+        store.put_item("A")
+        (tmp_path / "app").rename(tmp_path / "retired" / "app")
+        store.receive({"A": 1})
+        assert units_after_a_crash(path) == 1
+
+
 def test_renamed_store_removes_its_own_foreign_log_and_not_its_successors(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -99,7 +99,8 @@ class FileLock:
                 f"the store {path} cannot be locked: {error}; put it on a local disk, because "
                 "network file systems often do not support locks"
             ) from error
-        self.file = _OpenFile(str(lock.absolute()), str(lock), os.fstat(self._descriptor))
+        # A path such as `app/../data` is resolved, because it would break if `app` were moved.
+        self.file = _OpenFile(os.path.realpath(lock), str(lock), os.fstat(self._descriptor))
         self._is_held = True
 
     def close(self) -> None:
