@@ -142,11 +142,18 @@ def contradicted_stores(data_dir: Path) -> list[Path]:
 
 
 def _move(store: Path, folder: Path) -> None:
+    """Move a store with its write-ahead log, which may hold its latest commands."""
+    wal = store.with_name(f"{store.name}-wal")
     try:
         folder.mkdir()
-        for name in (store.name, f"{store.name}-wal"):
+        # The log is linked first, because SQLite would delete one that a crash had left behind.
+        with suppress(OSError):  # There may be no log, or the disk may not support hard links.
+            os.link(wal, folder / wal.name)
+        sync_directory(folder)
+        for file in (store, wal):
             with suppress(FileNotFoundError):
-                store.with_name(name).rename(folder / name)
+                file.rename(folder / file.name)
+        wal.unlink(missing_ok=True)  # Renaming a file onto its own link leaves both names.
         sync_directory(folder)
         sync_directory(store.parent)
     except OSError as error:

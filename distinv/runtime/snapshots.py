@@ -208,11 +208,21 @@ def last_trusted_record(directory: Path) -> Record | None:
 
     store = directory / STORE_FILE
     try:
-        if (directory / _OUTVOTED).exists() or not store.exists():
+        if (directory / _OUTVOTED).exists() or _is_missing(store):
             return None
         return read_store(store, read)
-    except (OSError, *SQLITE_ERRORS) as error:
+    except (OSError, TypeError, *SQLITE_ERRORS) as error:
+        # In a store without checksums, damage can show as a value of the wrong type.
         raise StorageError(f"{store} cannot be read: {error}") from error
+
+
+def _is_missing(store: Path) -> bool:
+    """Tell a missing file from a read error, which `Path.exists` hides since Python 3.14."""
+    try:
+        store.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return True
+    return False
 
 
 class FileSnapshots:

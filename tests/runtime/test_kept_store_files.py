@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from stopped_server_kit import Log, Syncs, names_in
+from stopped_server_kit import Log, Syncs, names_in, tamper
 
 from distinv import StoreDamaged, calls
 from distinv.runtime import kept_stores
@@ -117,6 +120,54 @@ def test_uncompared_store_makes_room_only_with_lasting_damage(
     monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=0))
     kept_stores.make_room(tmp_path, 10)
     assert store.exists() != is_deleted
+
+
+def test_crash_does_not_part_a_store_from_its_write_ahead_log(tmp_path, monkeypatch):
+    files = [STORE_FILE, f"{STORE_FILE}-wal"]
+    for name in files:
+        (tmp_path / name).touch()
+    syncs = Syncs(monkeypatch)
+
+    def rename_and_crash(source, target):
+        os.rename(source, target)
+        raise SystemExit
+
+    monkeypatch.setattr(Path, "rename", rename_and_crash)
+    with pytest.raises(SystemExit):
+        kept_stores.keep_uncompared(tmp_path / STORE_FILE)
+    (folder,) = kept_stores.uncompared_stores(tmp_path)
+    assert names_in(folder) == files
+    assert syncs.has_name(folder / f"{STORE_FILE}-wal")
+
+
+def test_write_ahead_log_moves_on_a_disk_without_hard_links(tmp_path, monkeypatch):
+    (tmp_path / f"{STORE_FILE}-wal").touch()
+    monkeypatch.setattr(os, "link", Mock(side_effect=PermissionError))
+    kept_stores.keep_contradicted(tmp_path / STORE_FILE)
+    assert names_in(tmp_path / "contradicted-1") == [f"{STORE_FILE}-wal"]
+
+
+def test_read_error_does_not_pass_for_a_missing_store(tmp_path, monkeypatch):
+    Log(calls.put_item("MUG")).store(tmp_path / STORE_FILE)
+    kept = UncomparedStore(tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "exists", os.path.exists)  # As in Python 3.14.
+        patch.setattr(os, "stat", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
+        kept.read()
+    assert not kept.is_read
+
+
+def test_older_store_with_a_value_of_the_wrong_type_is_unreadable(tmp_path):
+    store = Log(calls.put_item("MUG"), protocol=3).store(tmp_path / STORE_FILE)
+    tamper(
+        store,
+        "PRAGMA writable_schema = ON",
+        "UPDATE sqlite_master SET sql = replace(sql, 'STRICT', '') WHERE name = 'ledger'",
+    )
+    tamper(store, "UPDATE ledger SET body = 7")
+    kept = UncomparedStore(tmp_path)
+    kept.read()
+    assert not kept.is_read
 
 
 def engine_with(*skus):
