@@ -204,7 +204,10 @@ def last_trusted_record(directory: Path) -> Record | None:
     """
 
     def read(database: Database) -> Record | None:
-        return LedgerReader(database).last_record(read_state(database).seq)
+        last = LedgerReader(database).last_record(read_state(database).seq)
+        if last is not None and type(last.time_us) is not int:
+            raise TypeError("the time of its last command is not a number")
+        return last
 
     store = directory / STORE_FILE
     try:

@@ -62,7 +62,10 @@ class UncomparedStore:
             return True
         machine = engine.machine
         assert isinstance(machine, StateMachine)
-        if engine.node.is_suspect or not engine.node.has_store or machine.seq < self.last.seq:
+        if engine.node.is_suspect or not engine.node.has_store:
+            return None
+        # Log time never decreases, so a later time settles it even if nothing more is sold.
+        if machine.seq < self.last.seq and machine.time_us <= self.last.time_us:
             return None
         try:
             history = HistoryAt(machine.last_record(self.last.seq), machine.horizon)

@@ -157,14 +157,15 @@ def test_read_error_does_not_pass_for_a_missing_store(tmp_path, monkeypatch):
     assert not kept.is_read
 
 
-def test_older_store_with_a_value_of_the_wrong_type_is_unreadable(tmp_path):
+@pytest.mark.parametrize("damage", ["body = 7", "time_us = 'x'"])
+def test_older_store_with_a_value_of_the_wrong_type_is_unreadable(tmp_path, damage):
     store = Log(calls.put_item("MUG"), protocol=3).store(tmp_path / STORE_FILE)
     tamper(
         store,
         "PRAGMA writable_schema = ON",
         "UPDATE sqlite_master SET sql = replace(sql, 'STRICT', '') WHERE name = 'ledger'",
     )
-    tamper(store, "UPDATE ledger SET body = 7")
+    tamper(store, f"UPDATE ledger SET {damage}")
     kept = UncomparedStore(tmp_path)
     kept.read()
     assert not kept.is_read
@@ -186,6 +187,15 @@ def lost():
 )
 def test_archive_is_judged_once_the_store_has_reached_its_seq(lost, skus, verdict):
     assert lost.is_contained_in(engine_with(*skus)) is verdict
+
+
+def test_lost_command_is_noticed_in_a_quiet_shop(lost):
+    cluster = Log(calls.put_item("A"))
+    engine = Mock(machine=cluster.machine, node=engine_with().node)
+    cluster.append()
+    assert lost.is_contained_in(engine) is None, "the next entry may have the same time"
+    cluster.append()
+    assert lost.is_contained_in(engine) is False
 
 
 def test_archive_without_commands_is_contained_in_any_history():
