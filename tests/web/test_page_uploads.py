@@ -302,6 +302,16 @@ async def test_undo_withdraws_the_layout_of_its_booking(browser, tmp_path):
     assert list(tmp_path.rglob("*.toml")) == []
 
 
+@pytest.mark.slow
+async def test_undoing_a_correction_and_its_mistake_restores_the_first_layout(browser):
+    await book_change(browser, 1, "subtract")
+    undo_mistake = await book_change(browser, 2, "quantity")
+    undo_correction = await book_change(browser, 3, "subtract")
+    await undo_correction()
+    await undo_mistake()
+    assert await proposed_role(browser) == "subtract"
+
+
 async def test_page_does_not_take_the_first_answer(browser):
     text = await browser.upload("sku,quantity,Damaged\nMUG,50,2\n", "receive")
     assert "What does the column “Damaged” mean?" in text

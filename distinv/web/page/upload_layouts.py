@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 from collections.abc import Iterable
 from pathlib import Path
 
-from attrs import define
+from attrs import define, field
 
 from distinv.credentials.claims import Claims
 from distinv.errors import InvalidRequest
@@ -15,6 +16,7 @@ from distinv.layout import Layout
 
 LAYOUTS_MAX = 200
 """Number of layouts for each credential and kind. The least recently used one is deleted."""
+_CHANGE_NUMBERS = itertools.count()
 
 
 def layouts_of(claims: Claims | None) -> SavedLayouts:
@@ -37,6 +39,8 @@ class LayoutChange:
     path: Path
     saved: Layout
     replaced: Layout | None
+    number: int = field(factory=lambda: next(_CHANGE_NUMBERS))
+    """Rises with each booking. Files need not be booked in the order of their upload."""
 
     def undo(self, all_changes: Iterable[LayoutChange]) -> None:
         """Bring back the replaced layout, unless a later booking has corrected the saved one.
@@ -44,8 +48,9 @@ class LayoutChange:
         Raises StorageError or OSError.
         """
         for change in all_changes:
+            is_later = change.path == self.path and change.number > self.number
             # Undoing that booking as well must not bring back the layout that is withdrawn now.
-            if change.path == self.path and self._is_kept_in(change.replaced):
+            if is_later and self._is_kept_in(change.replaced):
                 change.replaced = self.replaced
         if not self._is_kept_in(_load(self.path)):
             return
