@@ -169,9 +169,13 @@ async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypa
     assert history.call_count == 1
 
 
-async def test_tab_of_release_0_4_is_told_to_reload_for_none_found(shop):
+async def test_tab_of_release_0_4_gets_a_separate_form_for_none_found(shop):
     await shop.client.open_count()
-    assert b"Reload the page" in (await shop.post(COUNT, action="scan", code="")).body
+    uncounted = f"{COUNT}&show=uncounted"
+    own_form = '<input type="hidden" name="action" value="none">'
+    assert own_form in await shop.text(uncounted, if_none_match='W/"0"')
+    assert own_form not in await shop.text(uncounted, if_none_match='W/"0"', distinv_queue="yes")
+    assert own_form not in await shop.text(uncounted)
 
 
 async def test_overtaken_scan_learns_that_its_stocktake_is_closed(shop):

@@ -109,7 +109,17 @@ async def stocktake(
         last=next((line for line in count.lines if line.sku == visit.query.get("last")), None),
         unknown_code=unknown_code,
         overlap=overlap,
+        is_older_tab=_is_update_for_older_tab(visit),
     )
+
+
+def _is_update_for_older_tab(visit: Visit) -> bool:
+    """Return whether a tab that still runs the script of release 0.4 asks for a live update.
+
+    That script takes every button of the scan form for a scan, so "None found" needs its own form.
+    """
+    headers = visit.request.headers
+    return "if-none-match" in headers and "distinv-queue" not in headers
 
 
 async def change(visit: Visit) -> Response:
@@ -142,8 +152,6 @@ async def change(visit: Visit) -> Response:
                 await counting.add(visit, number, sku, 0)
             else:
                 code = form.get("code", "")
-                if not code:  # "None found" sends this in a tab that still runs the script of 0.4.
-                    raise FormError(_("Invalid form data. Reload the page."))
                 sku = scanned_sku(visit, code) or ""
                 if not sku:
                     unknown_code = code.strip()
