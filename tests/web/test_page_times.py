@@ -109,6 +109,17 @@ async def test_queued_scan_does_not_spoil_a_newer_line(shop, older_total, newer_
     assert (await shop.client.get_count(1)).lines[0].counted == counted
 
 
+@pytest.mark.parametrize("is_sold_out", [False, True])
+async def test_newer_total_of_0_stops_a_scan_only_if_goods_have_left(shop, is_sold_out):
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    if is_sold_out:
+        await shop.client.purchase({"MUG": 5})
+    await shop.post(COUNT, code="MUG", total=0)
+    response = await shop.post(COUNT, code="MUG", made_at=made_at)
+    assert (b"overlap-question" if is_sold_out else b"overlap-warning") in response.body
+
+
 @pytest.mark.parametrize(("later_code", "status"), [("MUG", 400), ("FLOUR", 303)])
 async def test_queued_total_does_not_erase_later_scans_of_an_older_line(shop, later_code, status):
     await shop.client.open_count()

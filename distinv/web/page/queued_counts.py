@@ -127,14 +127,25 @@ class QueuedCount:
         count = await self._visit.client.get_count(self._number)
         if count.state != "open":
             return True  # The servers reject the scan, with a more useful message.
-        if reason == TOTAL:
+        if origin and reason == TOTAL and await self._may_cover_scan(origin, count.location):
             raise Overlap(self._counted_again(), is_warning=False)
-        # A file or another program recorded the line, either as a total or as one shelf.
+        # A total of 0 is about another shelf. A file or another program may have meant either.
         warning = _(
             "Your scans of {sku} add to a newer count. Check that no unit counts twice.",
             sku=self._sku,
         )
         raise Overlap(warning, is_warning=True)
+
+    async def _may_cover_scan(self, total: _Origin, location: str) -> bool:
+        """Return whether a newer total may be a recount of the shelf that was scanned.
+
+        The scan proves that its shelf had a unit, so a recount finds 0 only if goods have left.
+        """
+        if total.counted:
+            return True
+        client = self._visit.client
+        moved = await client.ledger(sku=self._sku, location=location, since=self._earliest, limit=1)
+        return bool(moved.items)
 
     def _counted_again(self) -> str:
         _ = self._visit.language
