@@ -83,14 +83,35 @@ def test_time_in_doubt_stops_only_the_scans_of_an_item_that_moved(shop):
     phone.scan("MUG", "CUP", "CUP")
     shop.skip(10)
     shop.client.purchase({"CUP": 1})
-    shop.skip(600)
+    shop.skip(600, asleep=[phone])
     phone.move_clocks(calendar_s=-200)
     phone.reconnect()
     assert lines(shop) == {"MUG": (1, 10)}
     phone.page.reload()
-    expect(phone.page.locator("#refused p")).to_contain_text(["clock was changed"] * 2)
+    expect(phone.page.locator("#refused p")).to_contain_text(["uncertain", "unknown", "unknown"])
     phone.press("Dismiss all")
     assert phone.refusals() == []
+
+
+@pytest.mark.parametrize("sleeps_again", [False, True])
+def test_late_sale_in_a_period_of_doubt_is_ordered_or_warned_of(shop, sleeps_again):
+    phone = shop.phone(COUNT)
+    phone.is_connected = False
+    shop.skip(600, asleep=[phone])
+    phone.count_total("MUG", 10)
+    shop.skip(10)
+    sold_at = shop.client.purchase({"CUP": 1}).at
+    shop.skip(600, asleep=[phone] if sleeps_again else [])
+    phone.move_clocks(calendar_s=-200)
+    phone.reconnect()
+    shop.client.purchase({"MUG": 1}, occurred_at=sold_at)
+    phone.page.reload()
+    if sleeps_again:
+        (warning,) = phone.refusals()
+        assert "If MUG was sold or moved" in warning
+    else:
+        assert phone.refusals() == []
+        assert lines(shop) == {"MUG": (10, 10)}
 
 
 def test_queued_scans_never_add_to_a_newer_total_silently(shop):

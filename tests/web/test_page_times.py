@@ -138,6 +138,7 @@ async def test_sale_whose_time_is_in_doubt_is_booked(shop, is_counted):
     screen = await book(shop, latest, doubt_ms=latest - earliest)
     assert await on_hand(shop) == 4
     assert ("Count them again" in screen.text) == is_counted
+    assert ("this booking is uncertain" in screen.text) != is_counted  # A count may still arrive.
 
 
 async def test_old_entry_is_refused_only_if_it_may_have_been_booked(shop, monkeypatch):

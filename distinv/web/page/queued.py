@@ -57,6 +57,15 @@ def doubt(visit: Visit) -> timedelta:
     return _milliseconds(visit, "doubt_ms")
 
 
+def is_undated(visit: Visit) -> bool:
+    """Return whether the entry's author must be warned that its time is unknown.
+
+    Finding no conflict in the ledger is not enough. Another phone, a till or a file may later
+    deliver an entry from the period in doubt, and the servers would then order the two by a guess.
+    """
+    return doubt(visit) > timedelta(0)
+
+
 def _milliseconds(visit: Visit, field: str) -> timedelta:
     _ = visit.language
     text = visit.form.get(field) or "0"

@@ -152,7 +152,10 @@ class _Screen:
         movement = queued.QueuedMovement(visit, time, lines, locations)
         receipt = await movement.book(self.settings["key"], send)
         needs_recount = await movement.needs_recount(receipt)
-        return await visit.booked(receipt, self.address(), recount=needs_recount)
+        is_undated = queued.is_undated(visit)
+        return await visit.booked(
+            receipt, self.address(), recount=needs_recount, undated=is_undated
+        )
 
     async def _send(self, lines: Mapping[str, int], time: datetime | None) -> Receipt:
         """Send one command of the chosen kind. Raises FormError if a setting is missing."""

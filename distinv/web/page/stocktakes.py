@@ -11,7 +11,7 @@ from starlette.responses import Response
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion
 from distinv.model import MAIN, Count, CountLine, Item
-from distinv.web.page import counting
+from distinv.web.page import counting, queued
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Row,
@@ -139,6 +139,7 @@ async def change(visit: Visit) -> Response:
     if action == "time":
         return visit.redirect(visit.address(at=when))
     try:
+        is_undated = not when and queued.is_undated(visit)  # A typed time needs no clock.
         async with visit.counting_lock:
             if action == "apply":
                 return await _apply(visit, number)
@@ -163,7 +164,8 @@ async def change(visit: Visit) -> Response:
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await stocktake(visit, unknown_code)
-    return visit.redirect(visit.address(sku="", last=sku, removed=removed, at=when))
+    address = visit.address(sku="", last=sku, removed=removed, at=when, undated=is_undated)
+    return visit.redirect(address)
 
 
 async def _apply(visit: Visit, number: int) -> Response:

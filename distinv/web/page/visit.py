@@ -41,7 +41,7 @@ CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
 READ_TIMEOUT_S = 2.0
 STATIC = files(__package__) / "static"
-_SHOWN_ONCE = ("booked", "undone", "saved", "code", "recount")
+_SHOWN_ONCE = ("booked", "undone", "saved", "code", "recount", "undated")
 """Query parameters that report the result of a form. Links from the page do not repeat them."""
 _CODE_CHARS_MIN, _CODE_CHARS_MAX = 4, 40
 """Lengths of a code that is recognized next to other text in a field."""

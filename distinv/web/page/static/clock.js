@@ -12,6 +12,7 @@ class ClusterClock {
   // The cluster's time minus the reading of each clock, at the last response.
   stopwatchOffset = Date.now() - performance.now();
   calendarOffset = 0;
+  stopwatchId = Math.random(); // Tells this page's stamps from those made before a reload.
 
   // The server read `time` between the stopwatch readings `sentAt` and `receivedAt`. An estimate
   // within those bounds is kept, so that a slow response cannot spoil a good one.
@@ -32,6 +33,8 @@ class ClusterClock {
       byStopwatch: this.now(),
       byCalendar: Date.now() + this.calendarOffset,
       calendarOffset: this.calendarOffset,
+      stopwatchOffset: this.stopwatchOffset,
+      stopwatchId: this.stopwatchId,
     };
   }
 
@@ -51,11 +54,21 @@ class ClusterClock {
     if (Math.min(calendarError, stopwatchError) <= CLOCK_DRIFT_MS) {
       return [calendarError < stopwatchError ? stamp.byCalendar : stamp.byStopwatch];
     }
-    // The device slept, and its calendar was set either after the stamp or before it. The true time
-    // is not in the future, and a stopwatch can only fall behind it.
+    // The device slept, and its calendar was set either after the stamp or before it. A stopwatch
+    // can only fall behind the true time.
+    const latest = this.latestTimeOf(stamp);
+    if (latest - stamp.byStopwatch <= CLOCK_JITTER_MS) return [stamp.byStopwatch]; // It was only set, but twice.
     const candidates = [stamp.byCalendar, stamp.byCalendar - calendarSetBy];
-    const possible = candidates.filter((time) => stamp.byStopwatch <= time && time <= this.now() + CLOCK_DRIFT_MS);
-    return possible.length ? possible : [stamp.byStopwatch, this.now()];
+    const possible = candidates.filter((time) => stamp.byStopwatch <= time && time <= latest + CLOCK_DRIFT_MS);
+    return possible.length ? possible : [stamp.byStopwatch, latest];
+  }
+
+  // Returns the time of a stamp if the device has been awake ever since. That often rules out one of
+  // two possible times. After a reload, it is only known that the stamp is not from the future.
+  latestTimeOf(stamp) {
+    if (stamp.stopwatchId !== this.stopwatchId) return this.now();
+    const sleptInAll = this.stopwatchOffset - stamp.stopwatchOffset;
+    return stamp.byStopwatch + sleptInAll;
   }
 }
 

@@ -180,7 +180,10 @@ class Queue {
       entry.status = "booked";
       entry.link = page.getElementById("booked")?.dataset.link;
       entry.problem = page.getElementById("recount")?.textContent;
-      if (entry.type === "count") this.remove(entry); // The stocktake's table shows it.
+      if (entry.type === "count") {
+        this.remove(entry); // The stocktake's table shows it.
+        if (entry.problem) this.warnOnce(entry.problem, entry);
+      }
       this.onOutcome(entry, response);
     } else if (page.getElementById("overlap-warning")) {
       this.warnOnce(page.getElementById("problem").textContent, entry);
