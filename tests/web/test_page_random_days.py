@@ -30,6 +30,7 @@ JUSTIFIED_REFUSALS = (
     "is superseded",
     "clock was changed",
     "Count them again",
+    "add to a newer count",
 )
 
 
@@ -47,6 +48,8 @@ class Day:
             self.shelf.update({(sku, location): units for sku, units in quantities.items()})
         self.stocktake = shop.client.open_count()
         self.counted = Counter()
+        self.found_units = {sku: [] for sku in SKUS}
+        """The result of each count, in the stocktake or in the office."""
         self.phones = [shop.phone("/ui/scan"), shop.phone(f"/ui/stocktake?id={self.stocktake.id}")]
 
     def run(self):
@@ -128,6 +131,7 @@ class Day:
         """Return the units to count. One may be missing, so that a lost count shows."""
         if self.shelf[sku, "main"] and self.random.random() < 0.5:
             self.shelf[sku, "main"] -= 1
+        self.found_units[sku].append(self.shelf[sku, "main"])
         return self.shelf[sku, "main"]
 
     def count_in_the_office(self, _phone):
@@ -187,9 +191,54 @@ class Day:
                 expect(phone.page.locator("#bookings .warn")).to_have_count(0, timeout=30_000)
         self.shop.client.apply_count(self.stocktake)
 
-    def wrong_skus(self):
-        level = self.shop.client.level
-        return {sku for (sku, at), units in self.shelf.items() if level(sku, at).on_hand != units}
+    def errors(self):
+        """Return the shelf minus the booked stock, for each level at which they differ."""
+        errors = {}
+        for (sku, location), units in self.shelf.items():
+            if error := units - self.shop.client.level(sku, location).on_hand:
+                errors[sku, location] = error
+        return errors
+
+
+def units_in(refusal, sku, location):
+    """Return the change to a level in a row such as "Move · main → back · 2 × MUG"."""
+    booking = re.search(r"(Sale|Delivery|Move) · (\w+)(?: → (\w+))? · (.*)", refusal)
+    if booking is None:
+        return 0
+    kind, source, destination, goods = booking.groups()
+    units = sum(int(quantity) for quantity in re.findall(rf"(\d+) × {sku}", goods))
+    if location == source:
+        return units if kind == "Delivery" else -units
+    return units if location == destination else 0
+
+
+def is_excused(sku, location, error, refusals, *, was_counted):
+    """Return whether the refusals of this very item account for the error in its stock."""
+    explained = {0}
+    for text in refusals:
+        if re.search("was counted again|is superseded", text):
+            continue  # The newer count must have given the right figure.
+        units = units_in(text, sku, location)
+        if "not enough stock" in text:
+            # Exactly these units are missing, unless a count has found them since.
+            explained |= {earlier + units for earlier in explained}
+        elif was_counted and location == "main":  # The other messages are about a count.
+            is_its_count = re.search(rf"Stocktake \d+ · \d+ × {sku}", text)
+            if units or is_its_count:
+                return True
+    return error in explained
+
+
+def test_refusal_excuses_only_its_own_item():
+    sale = "Sale · main · 2 × MUG, 1 × CUP\n"
+    shortage = [sale + "Not booked: not enough stock of MUG."]
+    assert is_excused("CUP", "main", -1, shortage, was_counted=True)
+    assert not is_excused("CUP", "main", -2, shortage, was_counted=True)
+    assert not is_excused("MUG", "back", -2, shortage, was_counted=True)
+    assert not is_excused("CUP", "main", 1, [sale + "Count them again."], was_counted=False)
+    scan = ["Stocktake 1 · 1 × MUG\nThe clock was changed."]
+    assert is_excused("MUG", "main", 1, scan, was_counted=True)
+    assert not is_excused("CUP", "main", 1, scan, was_counted=True)
 
 
 @pytest.fixture(scope="module")
@@ -212,16 +261,19 @@ def test_random_day_ends_at_the_shelf_or_with_a_refusal(browser, summary, seed):
         day = Day(shop, seed)
         day.run()
         refusals = [text for phone in day.phones for text in phone.refusals()]
-        wrong_skus = day.wrong_skus()
+        errors = day.errors()
     story = "\n".join([*day.diary, *refusals])
     for text in refusals:
         assert any(reason in text for reason in JUSTIFIED_REFUSALS), story
         if "was counted again" in text:
             assert any(day.counted[sku] > 1 for sku in SKUS if sku in text), story
-    # A refusal excuses only the items that it names, and none if a newer count has replaced it.
-    excuses = [text for text in refusals if not re.search("was counted again|is superseded", text)]
-    for sku in wrong_skus:
-        assert any(sku in text for text in excuses), f"{sku} is silently wrong:\n{story}"
+        if "add to a newer count" in text:
+            assert any(0 in day.found_units[sku] for sku in SKUS if sku in text), story
+    for (sku, location), error in errors.items():
+        was_counted = bool(day.found_units[sku])
+        assert is_excused(sku, location, error, refusals, was_counted=was_counted), (
+            f"{sku} in {location} is silently wrong by {error}:\n{story}"
+        )
     reasons = [reason for reason in JUSTIFIED_REFUSALS if reason in " ".join(refusals)]
-    figure = "differ from the shelf" if wrong_skus else "match the shelf"
+    figure = "differ from the shelf" if errors else "match the shelf"
     summary[f"days {figure}; refusals: {', '.join(reasons) or 'none'}"] += 1
