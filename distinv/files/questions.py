@@ -39,12 +39,15 @@ def answer(label: str, **options: Any) -> Answer:
 
 
 def asking(*questions: Question) -> AnswerNeeded:
-    """Return the error that asks these questions."""
+    """Return an error that has the questions both as text for a log, and as data for a dialogue."""
     return AnswerNeeded(explain(questions), questions=questions)
 
 
 def respelled(question: Question, spell: Spelling) -> Question:
-    """Return the question with its answers in the terms of another interface."""
+    """Return the question with its answers in the terms of another interface.
+
+    For example, Python's `times={"Date": "use"}` is `--when Date=use` on the command line.
+    """
     answers = [evolve(offered, usage=spell(offered.options)) for offered in question.answers]
     return evolve(question, answers=tuple(answers))
 

@@ -12,7 +12,10 @@ _PAIRS = {"columns": "map", "statuses": "status", "times": "when"}
 
 
 def as_text(options: Mapping[str, Any]) -> Iterator[tuple[str, str | bool]]:
-    """Yield the names and values that stand for these keyword arguments of `import_file`."""
+    """Yield the names and values that stand for these keyword arguments of `import_file`.
+
+    A question uses them to show how to give an answer, such as `--when Date=use`.
+    """
     for name, value in options.items():
         if isinstance(value, Mapping):
             for key, meaning in value.items():

@@ -9,7 +9,7 @@ from typing import Literal
 
 
 def words_of(text: str) -> frozenset[str]:
-    """Split `text` at whitespace into a set of words."""
+    """Split `text` at whitespace, so that a vocabulary can be written without quotes and commas."""
     return frozenset(text.split())
 
 
@@ -77,7 +77,10 @@ def flag_of(value: object) -> bool | None:
 
 @lru_cache(2_048)
 def _plain_words(text: str) -> str:
-    """Return the text in lower case, without accents and with one space between its words."""
+    """Return the text in lower case, without accents and with one space between its words.
+
+    Shops spell one status in many ways, such as `PartiallyRefunded` and `partially_refunded`.
+    """
     decomposed = unicodedata.normalize("NFKD", text)
     spaced = _CAMEL_CASE_GAP.sub(" ", decomposed)
     unaccented = "".join([char for char in spaced if not unicodedata.combining(char)])
@@ -96,7 +99,10 @@ def status_key(text: str) -> str:
 
 
 def is_cancellation(text: str) -> bool:
-    """Return whether a word for "cancelled" can also be the type of a line that undoes another."""
+    """Return whether a word for "cancelled" can also be the type of a line that undoes another.
+
+    A line called "cancelled" was simply not sold, but a "cancellation" may subtract from a sale.
+    """
     return _plain_words(text[:_STATUS_CHARS]).endswith(_CANCELLATIONS)
 
 
@@ -107,7 +113,11 @@ def flag_key(heading: str) -> str:
 
 
 def scope_of(heading: str) -> Literal["line", "order"] | None:
-    """Return whether a column describes one line or the whole order, if its heading says so."""
+    """Return whether a column describes one line or the whole order, if its heading says so.
+
+    An empty `Order status` can be filled in from the order's other lines, but a `Line status`
+    cannot.
+    """
     words = _plain_words(heading[:_STATUS_CHARS])
     if _LINE_WORD.search(words.replace("online", "")):  # An online order is not a line.
         return "line"

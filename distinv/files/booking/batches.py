@@ -226,7 +226,10 @@ class BatchImport(Import):
         return in_parts(self.batches(), lambda batch: len(batch.rows) or 1)
 
     def depends_on_order(self, batch: Batch) -> bool:
-        """Return whether `increases_first` could avoid a shortage in this batch."""
+        """Return whether `increases_first` could avoid a shortage in this batch.
+
+        A file with its newest line first can remove goods above the line that delivers them.
+        """
         rows = batch.rows
         # Rows with equal metadata form one operation, which adds them up.
         if not self._may_reorder or all(row.about == rows[0].about for row in rows):
@@ -294,6 +297,7 @@ class BatchImport(Import):
         return len(in_flight) == IN_FLIGHT_MAX or self.depends_on_order(in_flight[-1].batch)
 
     async def _complete_oldest(self, in_flight: deque[_InFlight], show: ShowProgress) -> None:
+        """Wait for the earliest batch in flight, which makes room for the next."""
         oldest = in_flight.popleft()
         await self._complete(oldest.batch, oldest.begun)
         show(self.tally.settled, self.first_pass.lines)
@@ -311,7 +315,10 @@ class BatchImport(Import):
         return await self._backend.begin(self._command(batch, no_op), None)
 
     async def _create_items(self, batch: Batch) -> None:
-        """Create the missing items of a stock list, in the file's units."""
+        """Create the missing items of a stock list, in the file's units.
+
+        They get a separate command, so that the batch is the same in a rerun, when the items exist.
+        """
         if self.kind.name != "set":
             return
         skus = dict.fromkeys(row.sku for row in batch.rows)
@@ -416,7 +423,10 @@ class BatchImport(Import):
                 await self._complete(part, await self._begin(part))
 
     async def _without_rejected(self, batch: Batch, error: DistinvError) -> Batch:
-        """Reject the rows that caused `error`, and return the rest of the batch."""
+        """Reject the rows that caused `error`, and return the rest of the batch.
+
+        A command fails as a whole, so its valid rows must be sent again.
+        """
         rows = batch.rows
         if isinstance(error, InsufficientStock):
             await self._backend.run_blocking(partial(self.reject_shortages, rows, error.shortages))
@@ -434,7 +444,10 @@ class BatchImport(Import):
         return evolve(batch, rows=rest)
 
     def _reject_suspects(self, batch: Batch, error: DistinvError) -> None:
-        """Reject the rows of the item that an error names, or else all of the failed operation."""
+        """Reject the rows of the item that an error names, or else all of the failed operation.
+
+        Each retry must lose at least one row, or the same batch would be sent forever.
+        """
         _, suspects = self._ops(batch)[error.operation]
         _, values = reason_of(error)
         # A rejection that concerns an item has its SKU as the first value.
@@ -468,7 +481,11 @@ class BatchImport(Import):
             self._reconcile(batch, effects)
 
     def _reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Tell from an earlier run's effects whether it skipped rows, or imported another file."""
+        """Tell from an earlier run's effects whether it skipped rows, or imported another file.
+
+        Both make a batch differ from the command that used its key. Only another file must stop the
+        import, because its keys do not show which of these rows are booked.
+        """
         affected = _affected_levels(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         is_same = bool(sent) and self._is_command_of(evolve(batch, rows=sent), effects)
@@ -494,6 +511,7 @@ class BatchImport(Import):
         )
 
     def _reject_id_conflict(self, batch: Batch) -> None:
+        """Reject a batch whose key has booked other rows, since it is unknown which are missing."""
         message = Message(
             "import id {import_id!r} was already used for different rows; the file, the options or "
             "the distinv version may have changed. Check the ledger to see which lines are missing",
@@ -504,7 +522,10 @@ class BatchImport(Import):
 
 
 def _affected_levels(effects: Iterable[Effect]) -> set[Key]:
-    """Return the levels that a command changed or counted. A saved item has the location ""."""
+    """Return the levels that a command changed or counted. A saved item has the location "".
+
+    The history has no line numbers, so a rerun tells by these levels which rows were sent.
+    """
     levels: set[Key] = set()
     for effect in effects:
         if effect.item is not None:

@@ -108,6 +108,7 @@ class ImportHistory:
             self._position = page.end
 
     def _read(self, rows: Iterable[HistoryRow]) -> None:
+        """Read a page of the history. This is one call so that it can run in a worker thread."""
         for row in rows:
             if not row.number:  # The other rows hold expiries.
                 self._read_command(row)
@@ -269,7 +270,11 @@ class ImportHistory:
                 run.stocktake = subject.id
 
     def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
-        """Forget a run of unmarked, numbered sales once the real import moves stock."""
+        """Forget a run of unmarked, numbered sales once the real import moves stock.
+
+        A till may use keys such as `shop:1041`, and undoing the import `shop` must not reverse its
+        sales.
+        """
         if not any(effect.lines for effect in command.effects):
             return
         is_numbered_sale = _is_numbered_sale(batch, command)
@@ -278,7 +283,10 @@ class ImportHistory:
         self.run.numbers_sales = is_numbered_sale
 
     def _begins_another_run(self, row: HistoryRow, batch: BatchId) -> bool:
-        """Return whether the id was applied again, because the keys of its run had expired."""
+        """Return whether the id was applied again, because the keys of its run had expired.
+
+        A job may use one id every month, and an undo must take back only the latest file.
+        """
         if not self.run.batches:
             return False
         if batch.number and batch.number in self.run.batches:
@@ -322,7 +330,7 @@ class ImportHistory:
             run.units.setdefault(line.sku, self.unit_of(line.sku))
 
     def _read_undo(self, seq: int, effects: Sequence[Effect]) -> None:
-        """Record what a command of this import's undo has taken back."""
+        """Record what the undo has taken back, so that a repeated undo reports it once."""
         run = self.run
         self.last_undo = seq
         run.is_undone = True

@@ -93,6 +93,7 @@ class Import(ABC):
         self._may_reorder = kind.name == "adjust" and not backend.is_partitioned
 
     def close(self) -> None:
+        """Release the temporary storage of the spooled rows."""
         self._spool.close()
 
     @property
@@ -387,7 +388,11 @@ class Import(ABC):
 def in_parts(
     values: Iterable[T], rows_of: Callable[[T], int], limit: int = PART_ROWS
 ) -> Iterator[list[T]]:
-    """Yield the values in groups of at most `limit` rows, or of one larger value."""
+    """Yield the values in groups of at most `limit` rows, or of one larger value.
+
+    This bounds the size of a command, or of the rows in memory, without splitting an order or
+    batch.
+    """
     part: list[T] = []
     part_rows = 0
     for value in values:

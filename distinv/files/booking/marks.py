@@ -64,7 +64,7 @@ _IMPORTED = frozenset(
 
 
 def undo_reference(import_id: str) -> str:
-    """Return the reference of the commands that undo an import."""
+    """Return the reference of an undo's commands, by which a later import finds them."""
     return _UNDO_REFERENCE + import_id
 
 
@@ -84,7 +84,10 @@ def note_of_unkeyed_row(text: str) -> str:
 
 
 def looks_marked(note: str) -> bool:
-    """Return whether a note has the form of a mark. Only its `Sender` can confirm that."""
+    """Return whether a note has the form of a mark. Only its `Sender` can confirm that.
+
+    This test needs no query, so it saves looking up the sender of most bookings by hand.
+    """
     return _NOTE.fullmatch(note) is not None
 
 
@@ -220,7 +223,10 @@ class PastCommand(NamedTuple):
 
 
 def _has_form_of_batch(operations: Sequence[Effect]) -> bool:
-    """Return whether an import could have sent these operations as one numbered batch."""
+    """Return whether an import could have sent these operations as one numbered batch.
+
+    This keeps an undo away from a transfer, for example, whose key happens to be `ID:2`.
+    """
     kinds = {effect.kind for effect in operations}
     if Kind.SHIP not in kinds:
         return kinds <= _IMPORTED
@@ -256,7 +262,10 @@ class Sender:
         return ImportMark(self.import_id) if self.import_id else NO_MARK
 
     def has_signed(self, note: str) -> bool:
-        """Return whether an import has written its own id into this note of the command."""
+        """Return whether an import has written its own id into this note of the command.
+
+        That is better proof than a key such as `order:17`, which other programs use too.
+        """
         if self.writes_marks:
             return looks_marked(note)
         return bool(self.import_id) and note == note_of_import(self.import_id)

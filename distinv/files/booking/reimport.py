@@ -54,7 +54,10 @@ async def _was_undone(backend: Backend, import_id: str, successor: str, kind: st
 
 
 async def has_begun(backend: Backend, import_id: str) -> bool:
-    """Return whether a run has sent batch 1, or the no-op 0 that replaces a skipped batch 1."""
+    """Return whether a run has sent batch 1, or the no-op 0 that replaces a skipped batch 1.
+
+    If so, this run is a rerun, and must send the same batches so that none is booked twice.
+    """
     return await was_used(backend, f"{import_id}:0") or await was_used(backend, f"{import_id}:1")
 
 
@@ -109,7 +112,10 @@ def _after_undo_question(changes: Mapping[Key, int]) -> Question:
 def without_booked(
     rows: Iterable[ImportRow], booked: Mapping[Key, int], tally: Tally
 ) -> Iterator[ImportRow]:
-    """Subtract the booked changes from the rows, and ignore the lines that have nothing left."""
+    """Subtract the booked changes from the rows, and ignore the lines that have nothing left.
+
+    If an undo could take back only 6 of 10 received units, importing the line again must add 6.
+    """
     left = Counter(booked)
     for line, line_rows in groupby(rows, lambda row: row.line):
         kept = []

@@ -77,7 +77,10 @@ def _add_decimal_point(cells: list[Any], table: Table) -> None:
 
 
 def _fill_in_location(cells: list[Any], table: Table) -> None:
-    """Write the location of the whole sheet into a row that names none."""
+    """Write the location of the whole sheet into a row that names none.
+
+    The new file lacks the sheet's name and title, so the row would go to the default location.
+    """
     column = _column_of(table, "location")
     if _needs_location_column(table):
         cells.insert(len(table.headings), table.location)

@@ -63,6 +63,7 @@ class Senders:
             self._remember(cluster, await cluster.query(query))
 
     def _remember(self, cluster: Backend, history: History) -> None:
+        """Cache the sender of every command in a response, so that its neighbors need no query."""
         for row in history.rows:
             if not row.number:  # The other rows hold expiries.
                 self._known[cluster, row.seq] = PastCommand.of(row).sender()

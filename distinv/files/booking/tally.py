@@ -101,7 +101,10 @@ class Tally:
             self.reject(line, InvalidRequest.code, text)
 
     def problems(self) -> dict[int, str]:
-        """Return the error message of every rejected line, including merged lines."""
+        """Return the error message of every rejected line, including merged lines.
+
+        The file of rejected lines needs all parts of a sum, or importing it would book too little.
+        """
         problems = {}
         for line, text in self.rejected.items():
             problems[line] = text
@@ -145,7 +148,7 @@ class Tally:
         return tuple(sorted(self._errors, key=lambda error: error.line))
 
     def notes(self) -> Iterator[str]:
-        """Yield one note for each reason why lines were ignored."""
+        """Yield a note for each reason to ignore lines. One per line would flood a report."""
         for reason, count in Counter(self.ignored.values()).items():
             first = next(line for line in self.ignored if self.ignored[line] == reason)
             if count == 1:

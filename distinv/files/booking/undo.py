@@ -92,7 +92,10 @@ async def undo_import(
 
 
 def _check_undoable(history: ImportHistory) -> None:
-    """Raise an error if the history lacks the import, or if the import only recorded counts."""
+    """Raise an error if the history lacks the import, or if the import only recorded counts.
+
+    Either undo would change nothing, and the user must not take that for a success.
+    """
     if not history.run.is_certain:
         text = Message(
             "the history has no import with the id {import_id!r}; it may have changed nothing, or "
@@ -270,7 +273,10 @@ class _Undo:
         return None
 
     def _plan_around(self, operation: Operation, error: Rejected) -> bool:
-        """Make the next plan avoid a rejection. Return False if no plan can."""
+        """Make the next plan avoid a rejection. Return False if no plan can.
+
+        One item or level that cannot be undone must not keep the rest of the import booked.
+        """
         if isinstance(operation, ReverseLines):
             return self._levels.narrow(operation, error)
         # Running out of idempotency keys is not the fault of one item.
@@ -311,6 +317,7 @@ class _Undo:
         return sku, (MAIN if unknown.locations else location)
 
     async def _first_item(self, *, prefix: str) -> ItemRow | None:
+        """Find an item for the no-op to name. Unlike a lookup, this accepts a missing SKU."""
         items, _ = await self._backend.query(query_builders.item_rows(prefix, None, 1))
         return items[0] if items else None
 

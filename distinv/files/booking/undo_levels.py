@@ -191,7 +191,10 @@ class LevelUndo:
 
 
 def _owed_with_sign(movement: Movement, sign: int) -> dict[Key, int]:
-    """Return the changes with one sign that are owed, and that a reversal can make."""
+    """Return the changes with one sign that are owed, and that a reversal can make.
+
+    Increases are sent separately and first, because a decrease may need their units.
+    """
     if sign:
         owed = {key: change for key, change in movement.owed().items() if change * sign > 0}
     else:

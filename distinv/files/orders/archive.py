@@ -43,7 +43,10 @@ class ArchiveCheck:
         return not assume_new and self._is_return_unknown(order, booked)
 
     def _is_return_unknown(self, order: Order, booked: Balance) -> bool:
-        """Return whether a separate return, which the ledger lacks, could be in the archive."""
+        """Return whether a separate return, which the ledger lacks, could be in the archive.
+
+        Booking it would then put the same goods back a second time.
+        """
         if not self.ledger.may_be_archived(order.occurred_us) or order.back <= booked.back:
             return False
         # A return cannot be in the archive unless a part of its sale is.
@@ -57,7 +60,10 @@ class ArchiveCheck:
         return False
 
     def _is_sale_unknown(self, order: Order, booked: Balance, assume_new: bool) -> bool:
-        """Return whether the archive could matter for a sold or cancelled order."""
+        """Return whether the archive could matter for a sold or cancelled order.
+
+        An archived sale is invisible, so the import would sell it again, or fail to take it back.
+        """
         units = order.units("returned", "cancelled" if order.is_cancelled else "sold")
         listed = by_sku(units)
         in_ledger = by_sku(booked.match_sales(units, units)) + booked.open

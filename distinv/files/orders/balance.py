@@ -87,7 +87,10 @@ class Balance:
             self.amended += reinstated
 
     def comparable(self, units: Counter[Key]) -> Counter[Key]:
-        """Return booked units as the file would list them: all at `MAIN` if it has no locations."""
+        """Return booked units as the file would list them: all at `MAIN` if it has no locations.
+
+        Otherwise, an order that was shipped from a branch would look changed.
+        """
         if self.has_locations:
             return units
         return Counter({(sku, MAIN): quantity for sku, quantity in by_sku(units).items()})
@@ -111,7 +114,10 @@ class Balance:
         return total
 
     def take(self, sku: str, location: str | None, wanted: int, cause: Cause) -> list[TakeBack]:
-        """Use up at most `wanted` reversible units, the latest first. None means any location."""
+        """Use up at most `wanted` reversible units, the latest first. None means any location.
+
+        They are deducted here, so that two returns in one file cannot reverse the same units.
+        """
         taken = []
         for seq, units in reversed(self.reversible.items()):
             locations = sorted(sold_at for sold_sku, sold_at in units if sold_sku == sku)

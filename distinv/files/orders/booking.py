@@ -93,6 +93,7 @@ class OrderBooking:
         """The cancelled orders that the ledger lacks. An older export would sell them."""
 
     def close(self) -> None:
+        """Release the temporary storage of the spooled sales."""
         self._sales.close()
 
     # --- planning -------------------------------------------------------------------------------
@@ -153,7 +154,11 @@ class OrderBooking:
         notes[warning] = None
 
     def _sort_orders(self) -> None:
-        """Divide the file's orders into `_sales`, `_others` and `_cancelled`, or settle them."""
+        """Divide the file's orders into `_sales`, `_others` and `_cancelled`, or settle them.
+
+        Most orders are new sales, which can be sent in bulk. Only the others need a fresh look at
+        the ledger before each command.
+        """
         totals: dict[str, Counter[str]] = {}
         for order in self._job.orders():
             if order.emptied:
@@ -227,7 +232,10 @@ class OrderBooking:
         return found
 
     async def _refresh(self, order: Order) -> None:
-        """Read the latest entries of an order, and of the sales that it returns."""
+        """Read the latest entries of an order, and of the sales that it returns.
+
+        A till or another import may have booked some since the preview.
+        """
         if self._backend.is_partitioned:
             # This completes a sale that has reached only some of its partitions.
             with suppress(OutcomeUnknown):

@@ -53,6 +53,7 @@ class Comparison:
 
     @classmethod
     def of(cls, order: Order, booked: Balance) -> Comparison:
+        """Work out the differences once, for both the question about a change and its booking."""
         ordered = order.units(*ORDERED)
         kept = order.units("sold")
         sold = booked.match_sales(kept, ordered)
@@ -91,7 +92,10 @@ class Comparison:
 
 
 def _reinstated(order: Order, booked: Balance, sold: Counter[Key]) -> Counter[Key]:
-    """Return the units that were cancelled earlier, but that the file lists as sold."""
+    """Return the units that were cancelled earlier, but that the file lists as sold.
+
+    They need a question, because an export from before the cancellation looks just the same.
+    """
     cancelled = booked.comparable(booked.cancelled)
     still_sold = sold - cancelled
     listed_again = (order.units("sold") - still_sold) & cancelled
@@ -159,7 +163,11 @@ class ChangeCheck:
         return None if text is None else _Difference(text)
 
     def _doubt_about_new_sale(self, comparison: Comparison) -> Message | None:
-        """Say why an order without a sale in the ledger may still not be new."""
+        """Say why an order without a sale in the ledger may still not be new.
+
+        The file may predate a cancellation, or a spreadsheet may have turned order `0017` into
+        `17`.
+        """
         if comparison.sold:
             return None
         order = comparison.order
@@ -293,14 +301,20 @@ def _other_return(comparison: Comparison) -> Message | None:
 
 
 def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
-    """Return whether no booked movement fits the order's time. A missing time fits any other."""
+    """Return whether no booked movement fits the order's time. A missing time fits any other.
+
+    Equal lines at another time may be a second sale with a reused number, and not a repetition.
+    """
     if not booked or not order.occurred_us:
         return False
     return all(movement.occurred_us not in (None, order.occurred_us) for movement in booked)
 
 
 def contradiction(comparison: Comparison) -> Question | None:
-    """Ask about a booked sale or return that, according to the file, did not take place."""
+    """Ask about a booked sale or return that, according to the file, did not take place.
+
+    A status such as "failed" does not say where the goods are, so nothing is reversed unasked.
+    """
     order = comparison.order
     booked = comparison.booked
     if status := order.causes.get("skip"):  # A sale has a status such as "failed".

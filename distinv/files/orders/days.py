@@ -57,7 +57,10 @@ def may_be_same_order(day: str, other_day: str, *, is_fixed: bool) -> bool:
 
 
 def _format_of(date: str) -> str:
-    """Return the shape of a date, such as "0-a-0" for "17-Mar-26"."""
+    """Return the shape of a date, such as "0-a-0" for "17-Mar-26".
+
+    Only dates of one shape can be compared as text. A spreadsheet may have reformatted the others.
+    """
     return _WORD.sub("a", _NUMBER.sub("0", date))
 
 

@@ -79,7 +79,11 @@ class OrderPass(FirstPass):
             self._keep_without_units(row, status)
 
     def _assign_to_order(self, row: Row) -> Place:
-        """Give a line its prefixed or inherited reference, and return its place in the order."""
+        """Give a line its prefixed or inherited reference, and return its place in the order.
+
+        Many exports name an order only in its first line. The prefix keeps apart the equal numbers
+        of two shops.
+        """
         values = row.values
         if "reference" in values:
             if self._prefix and values["reference"] != "":
@@ -133,7 +137,10 @@ class OrderPass(FirstPass):
         return rows
 
     def _total_of(self, row: Row, column: str) -> Row:
-        """Return a line as the row of its returned or cancelled units."""
+        """Return a line as the row of its returned or cancelled units.
+
+        These cells are then parsed and checked like any other quantity.
+        """
         values = row.values | {"quantity": row.values[column]}
         if not self.table.heading_for("occurred_at"):
             # An option has dated the order. Its goods came back later, possibly after a count.
@@ -170,7 +177,7 @@ class OrderPass(FirstPass):
         self.tally.invalid_orders.add(reference)
 
     def reject(self, row: ImportRow, error: InvalidRequest) -> None:
-        """Reject a line, and with it the rest of its order."""
+        """Reject a line and the rest of its order, which would look changed if partly booked."""
         self.tally.reject_for(row.line, error)
         self.tally.invalid_orders.add(row.about.reference)
 

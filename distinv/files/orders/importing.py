@@ -107,7 +107,10 @@ class OrderImport(Import):
                 yield order
 
     def _settle_unreadable_lines(self) -> None:
-        """Reject the lines that could not be parsed, unless they are charges or are not sold."""
+        """Reject the lines that could not be parsed, unless they are charges or are not sold.
+
+        This waits until the whole file is read, because a later line can cancel the order.
+        """
         for row, error in self.first_pass.unreadable:
             verdict = self.statuses.judge(row)
             self.statuses.uses[verdict] += 1
@@ -176,6 +179,9 @@ class OrderImport(Import):
         """Return the items of an order whose lines with a clear role are all cancelled.
 
         An item without such a line follows the order as a whole.
+
+        A cancelled negative line of such an item needs no question, since nothing was sold to take
+        back.
         """
         roles_by_sku: dict[str, set[Role]] = {}
         all_roles: set[Role] = set()
@@ -237,7 +243,7 @@ class OrderImport(Import):
         return self._names.items.get(row.sku) is not None
 
     def _is_charge(self, row: ImportRow) -> bool:
-        """Return whether the row's SKU is a word for a charge, such as "Shipping"."""
+        """Return whether the SKU is a word such as "Shipping", which needs no item."""
         return self._table.meaning_of(status_key(row.sku)) == "charge"
 
     def _is_label(self, row: ImportRow, order_rows: Sequence[ImportRow]) -> bool:
@@ -254,7 +260,7 @@ class OrderImport(Import):
 
     @cached_property
     def _totals(self) -> tuple[int, int]:
-        """The total quantity of all lines, and that of the sold ones."""
+        """The quantity of all lines, and that of the sold ones. A footer may state either sum."""
         sold = (row for row in self._spool if self.statuses.judge(row).role == "sold")
         return _sum_of(self._spool), _sum_of(sold)
 

@@ -200,7 +200,7 @@ class OrderLedger:
                     await self._read_command(entry.seq)
 
     async def refresh(self, references: Iterable[str]) -> None:
-        """Read the entries with these references again."""
+        """Read the entries with these references again, because others may have booked more."""
         for reference in references:
             if not is_text(reference, LIMITS.reference_chars, 1):
                 continue  # Nothing can be booked under it, and the query would be rejected.
@@ -212,6 +212,7 @@ class OrderLedger:
         await self._load_undos()
 
     def _pages(self, listing: Any, **filters: Any) -> AsyncIterator[Page[Any]]:
+        """Read a list page by page, so that a long ledger is never in memory as a whole."""
         return paging.pages(self._backend, partial(listing, **filters))
 
     async def _add(self, entries: Iterable[LedgerEntry]) -> None:
@@ -248,7 +249,10 @@ class OrderLedger:
         return sender.has_signed(entry.note or "")
 
     async def _add_cancellation(self, reference: str, entry: LedgerEntry) -> None:
-        """Record an adjustment if it is an import's entry for an order that was never sold."""
+        """Record an adjustment if it is an import's entry for an order that was never sold.
+
+        That entry keeps an older export, in which the order is still paid, from selling it.
+        """
         sender = await self._sender_of(entry)
         mark = sender.mark_of(_metadata_of(entry), is_sale=False)
         if mark.is_cancellation:
@@ -308,7 +312,10 @@ class OrderLedger:
         return bool(self._cancellations.get(reference, set()) - self._chains.undone_imports)
 
     def respellings(self, reference: str) -> list[str]:
-        """Return the booked references that write the same number differently, such as `0017`."""
+        """Return the booked references that write the same number differently, such as `0017`.
+
+        A spreadsheet drops leading zeros, and the order would then be sold again as `17`.
+        """
         return [other for other in self._spelled(reference) if other in self._entries]
 
     def _spelled(self, reference: str) -> list[str]:
@@ -321,7 +328,10 @@ class OrderLedger:
         return [spelling for spelling in spellings if spelling != reference]
 
     def only_movement(self, reference: str) -> Movement | None:
-        """Return an order's movement if it has exactly one, of which nothing was reversed."""
+        """Return an order's movement if it has exactly one, of which nothing was reversed.
+
+        Such an order can be compared with the file directly, without the cost of a balance.
+        """
         movements = self._entries.get(reference, [])
         if len(movements) != 1 or movements[0].seq in self._chains.reversals:
             return None
@@ -365,7 +375,11 @@ class OrderLedger:
         return balance
 
     def _coverage(self, reference: str) -> Coverage:
-        """Judge whether the ledger has the `whole` order, or the archive has `cut` a part off."""
+        """Judge whether the ledger has the `whole` order, or the archive has `cut` a part off.
+
+        Units that the ledger lacks are safe to sell only if they cannot have left in an archived
+        parcel.
+        """
         if not self.has_archive:
             return "whole"
         sales = [
@@ -394,7 +408,10 @@ class OrderLedger:
         return bool(sales) and sales[0].is_amendment and reference not in self.reservations
 
     def _fulfilled(self, reference: str) -> Counter[Key]:
-        """Return the units that an order's reservations have shipped, archived or not."""
+        """Return the units that an order's reservations have shipped, archived or not.
+
+        Any excess over the ledger's sales proves that a parcel has been archived.
+        """
         units: Counter[Key] = Counter()
         for reservation in self.reservations.get(reference, {}).values():
             for line in reservation.fulfilled:
@@ -403,7 +420,7 @@ class OrderLedger:
 
 
 def _metadata_of(entry: LedgerEntry) -> Metadata:
-    """Return an entry's metadata in the form that the history uses."""
+    """Return an entry's metadata as the history has it, so that one function reads both."""
     occurred_us = None if entry.occurred_at is None else time_us_of(entry.occurred_at)
     return Metadata(entry.reason, entry.reference or "", entry.note or "", occurred_us)
 
@@ -437,7 +454,11 @@ def _sales_and_reversals(row: HistoryRow, sender: Sender) -> Iterable[Movement]:
 def _movement(
     seq: int, time_us: int, about: Metadata, sender: Sender, *, is_sale: bool
 ) -> Movement:
-    """Classify an operation, and return its movement without any lines yet."""
+    """Classify an operation, and return its movement without any lines yet.
+
+    The kind matters if a file lists the order as sold: undone units are sold again, cancelled ones
+    cause a question, and returned ones stay back.
+    """
     mark = sender.mark_of(about, is_sale=is_sale)
     kind: MovementKind
     if is_sale:

@@ -66,10 +66,11 @@ class Order:
         return units_of(self.of(*roles))
 
     def add(self, role: Role, row: ImportRow) -> None:
+        """Add a row. A role gets its list only now, so that `rows` has no empty roles."""
         self.rows.setdefault(role, []).append(row)
 
     def drop(self, dropped: Set[ImportRow]) -> None:
-        """Remove rows, and the roles that have no row left."""
+        """Remove rows, and any emptied role, because `role in rows` must mean that it has rows."""
         for role, rows in list(self.rows.items()):
             self.rows[role] = [row for row in rows if row not in dropped]
             if not self.rows[role]:
@@ -82,7 +83,7 @@ class Order:
 
     @property
     def is_plain_sale(self) -> bool:
-        """Whether every row is sold."""
+        """Whether every row is sold. Such an order takes nothing back, so it is quick to plan."""
         return self.rows.keys() == {"sold"}
 
     @property
@@ -158,6 +159,7 @@ class TakeBack(NamedTuple):
 
     @property
     def changes_location(self) -> bool:
+        """Whether the goods come back elsewhere, so that their reversal must name a destination."""
         return self.location != self.sold_at
 
 

@@ -66,7 +66,10 @@ class Planner:
         return filled_lines
 
     def _sold_but_unlisted(self, order: Order) -> Counter[Key]:
-        """Return the sold units for which no quantity in the file accounts."""
+        """Return the sold units for which no quantity in the file accounts.
+
+        A cancelled line whose quantity the shop has set to 0 stands for these units.
+        """
         ordered = order.units(*ORDERED)
         booked = self._ledger.balance(order.reference)
         unlisted = booked.match_sales(order.units("sold"), ordered) - ordered
@@ -77,7 +80,10 @@ class Planner:
         return unlisted
 
     def is_unrecorded_cancellation(self, order: Order) -> bool:
-        """Return whether an order was cancelled before any sale, and the ledger does not say so."""
+        """Return whether an order was cancelled before any sale, and the ledger does not say so.
+
+        It then needs an entry, or an older export in which it is still paid would sell it.
+        """
         ledger = self._ledger
         if not order.is_cancelled:
             return False
@@ -200,7 +206,10 @@ def _plan_sale(comparison: Comparison) -> Plan:
 
 
 def _limited(rows: Iterable[ImportRow], due: Counter[Key]) -> Iterator[ImportRow]:
-    """Yield the rows, reduced to the units that are still `due`, and use those units up."""
+    """Yield the rows, reduced to the units that are still `due`, and use those units up.
+
+    If a booked order has grown from 3 units to 5, only 2 are sold now.
+    """
     for row in rows:
         if share := min(row.quantity, due[row.sku, row.location]):
             due[row.sku, row.location] -= share
@@ -233,7 +242,10 @@ def _take_back_by_status(
 def _due_returns(
     comparison: Comparison, sold: Counter[str], back_by_status: Counter[str]
 ) -> Counter[str]:
-    """Return the units of the order's return lines that still have to be booked."""
+    """Return the units of the order's return lines that still have to be booked.
+
+    Exports overlap, so the same return appears in several files, and must add stock only once.
+    """
     order = comparison.order
     booked = comparison.booked
     returns = by_sku(order.units("return"))

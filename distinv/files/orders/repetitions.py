@@ -35,6 +35,7 @@ class Repetitions:
 
     @property
     def _is_log(self) -> bool:
+        """Whether the user says that an item listed as "paid" and as "shipped" was sold once."""
         return self.first_pass.table.options.repeated_lines == "once"
 
     def settle_repeated_lines(self) -> None:
@@ -127,6 +128,8 @@ def _most_complete_first(listing: Sequence[ImportRow]) -> tuple[object, ...]:
     """Sort the listings of an item: first by the most units ordered, then by the most back.
 
     The further criteria only make the choice independent of the sequence of the lines.
+
+    Only the first listing is booked, and in a log the fullest one is most likely the latest state.
     """
     by_column = Counter[str]()
     for row in listing:

@@ -96,7 +96,10 @@ class Part:
         return part
 
     def _claim(self, unclaimed: Counter[Key]) -> Counter[Key]:
-        """Remove from a reversal's changes the units that this part has left, and return them."""
+        """Remove from a reversal's changes the units that this part has left, and return them.
+
+        One reversal can cover several sales, and each of its units must count for only one of them.
+        """
         sign = 1 if self.is_out else -1  # A reversal moves goods in the opposite direction.
         units: Counter[Key] = Counter()
         for level in unclaimed:
@@ -177,7 +180,10 @@ class Chains:
         return [part for part in parts if part.units]
 
     def _reversals_from(self, first: Movement) -> list[Movement]:
-        """Return the reversals of a movement, their reversals and so on, the oldest first."""
+        """Return the reversals of a movement, their reversals and so on, the oldest first.
+
+        A return can itself be reversed, so only the whole chain shows which goods are still out.
+        """
         found = list(self.reversals.get(first.seq, ()))
         for reversal in found:  # The loop also visits what it appends.
             found += [later for later in self.reversals.get(reversal.seq, ()) if later not in found]

@@ -218,13 +218,21 @@ class OrderStatuses:
         return Status(name, "cancelled", column=column)  # The user will be asked.
 
     def _holds_states(self, heading: str) -> bool:
-        """Return whether a column has states, such as "paid", and no line types, such as "sale"."""
+        """Return whether a column has states, such as "paid", and no line types, such as "sale".
+
+        Among states, the answer "return" means that this sale came back. Among types, it means a
+        separate line that adds stock.
+        """
         words = [word for word, where in self._headings.items() if heading in where]
         found = {self._meaning_of(status_key(word)) for word in words}
         return "sold" in found and found.isdisjoint(("neutral", "return", "refund"))
 
     def _inherited(self, line: LineFacts, order: list[LineFacts]) -> Iterable[Status]:
-        """Yield the statuses that a line's empty cells take from the other lines of its order."""
+        """Yield the statuses that a line's empty cells take from the other lines of its order.
+
+        Many shops write "cancelled" only in an order's first line, and its other lines must not be
+        sold.
+        """
         filled = {cell.heading for cell in line.cells}
         candidates: dict[str, dict[Status, None]] = {}
         stated_for_order = set()

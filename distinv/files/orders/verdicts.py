@@ -65,7 +65,10 @@ class Verdict(NamedTuple):
 
     @property
     def is_returned_sale(self) -> bool:
-        """Whether a line that the user calls a return is the sale itself, in a later state."""
+        """Whether a line that the user calls a return is the sale itself, in a later state.
+
+        Booking it as a separate return would add goods that the import may never have taken out.
+        """
         states_returned_units = self.line.is_negative or self.line.counts_returns
         if self.role != "return" or states_returned_units:
             return False
@@ -73,7 +76,10 @@ class Verdict(NamedTuple):
 
 
 def verdict_of(statuses: tuple[Status, ...], line: LineFacts) -> Verdict:
-    """Let the strongest status decide a line's role. Without one, the sale or return took place."""
+    """Let the strongest status decide a line's role. Without one, the sale or return took place.
+
+    Columns can disagree: an order that is both "paid" and "cancelled" must not be sold.
+    """
     by_meaning: dict[Meaning | None, Status] = {}
     for status in statuses:
         by_meaning.setdefault(status.meaning, status)

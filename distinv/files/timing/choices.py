@@ -33,6 +33,7 @@ class Choice(NamedTuple):
 
     @classmethod
     def of(cls, text: str) -> Choice:
+        """Split a value without checking it. It is one string so that it fits a command line."""
         use, _, order = text.partition(",")
         return cls(use.strip(), order.strip())
 
@@ -42,7 +43,10 @@ class Choice(NamedTuple):
 
 
 def check_times(times: object) -> None:
-    """Raise InvalidRequest unless `times` maps headings to valid choices."""
+    """Raise InvalidRequest unless `times` maps headings to valid choices.
+
+    Otherwise, a typo such as "ignroe" would count as a wish to use the column.
+    """
     if isinstance(times, Mapping):
         are_texts = all(isinstance(text, str) for text in (*times, *times.values()))
         if are_texts and all(Choice.of(text).is_valid for text in times.values()):

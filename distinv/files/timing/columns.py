@@ -44,6 +44,8 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
     """Return the columns of dates. If there are none, return those with times of day.
 
     The `chosen` headings are dates whatever their cells say, so that bad cells get reported.
+
+    A time of day alone cannot date a line, but is still worth a warning.
     """
     samples = _samples(table)
     places = list(samples)
@@ -66,7 +68,10 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
 
 
 def time_in_title(table: Table) -> str:
-    """Return the first date above the headings, with any time of day after it, or else ""."""
+    """Return the first date above the headings, with any time of day after it, or else "".
+
+    A count sheet often states its time only once, as in "Stocktake of 2 March 2026 08:00".
+    """
     for row in table.above:
         words = " ".join(map(str, row.cells)).split()[:_TITLE_WORDS]
         for start in range(len(words)):
@@ -78,7 +83,10 @@ def time_in_title(table: Table) -> str:
 
 
 def _samples(table: Table) -> dict[int | str, list[str]]:
-    """Return the first filled cells of each column, by position or JSON key."""
+    """Return the first filled cells of each column, by position or JSON key.
+
+    A few cells show whether a column holds dates, and testing all would slow every import.
+    """
     samples: dict[int | str, list[str]] = defaultdict(list)
     rows = _raw_rows(table)
     for row in islice(rows, _SAMPLE_ROWS):
@@ -94,7 +102,10 @@ def _samples(table: Table) -> dict[int | str, list[str]]:
 
 
 def _later_samples(rows: Iterator[CellRow], places: list[int | str]) -> dict[int | str, list[str]]:
-    """Return the first filled cells of those of the columns that have any in the remaining rows."""
+    """Return the first filled cells of those of the columns that have any in the remaining rows.
+
+    A column such as `Shipped at` may be empty for hundreds of lines, and must still be noticed.
+    """
     samples: dict[int | str, list[str]] = defaultdict(list)
     lacking = list(dict.fromkeys(places))
     for row in rows:
@@ -125,7 +136,7 @@ def _raw_rows(table: Table) -> Iterator[CellRow]:
 
 
 def _cell_at(row: CellRow, place: int | str | None) -> str:
-    """Return a cell as text, or "" if it is missing."""
+    """Return a cell as text, or "" if a short row or a JSON object lacks it."""
     if place is None:
         return ""
     try:

@@ -26,7 +26,10 @@ from distinv.model import Question
 
 
 def choices_for(table: Table, columns: list[TimeColumn]) -> dict[str, Choice]:
-    """Return the choices that a person has made for these columns, by their labels in this file."""
+    """Return the choices that a person has made for these columns, by their labels in this file.
+
+    A choice may come from a saved layout, whose file spelled the heading differently.
+    """
     times = table.times
     labels = [column.label for column in columns]
     positions = positions_of(times, labels)
@@ -62,7 +65,11 @@ def dated_rows(table: Table) -> Iterator[Row]:
 
 
 def _settled(column: TimeColumn, choice: Choice) -> Choice:
-    """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
+    """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous.
+
+    A saved choice may no longer fit: "use" does not say whether a line with only a day came before
+    or after that day's count.
+    """
     spelling = WrittenTimes(column.cells()).spelling()
     orders = [choice.order] if choice.order in spelling.orders else spelling.orders
     if len(orders) > 1:
@@ -97,7 +104,10 @@ def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
 
 
 def _instant_of(text: str, choice: Choice) -> datetime:
-    """Convert a cell to an exact time. Raises InvalidRequest."""
+    """Convert a cell to an exact time. Raises InvalidRequest.
+
+    An unclear zone is rejected, because a wrong hour can put a sale on the wrong side of a count.
+    """
     written = read_time(text, month_first=choice.order == MONTH_FIRST)
     if written is None:
         raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
@@ -114,7 +124,11 @@ def _instant_of(text: str, choice: Choice) -> datetime:
 
 
 def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
-    """Yield a sheet's rows, each at the earliest time of its level, as `add=True` would have it."""
+    """Yield a sheet's rows, each at the earliest time of its level, as `add=True` would have it.
+
+    An item's shelves are added up to one count, which has one time. With the earliest, a sale
+    between two shelves leaves the stock too low rather than too high.
+    """
     earliest: dict[tuple[str, str], datetime] = {}
     for row in _with_times(column, choice):
         counted_at = row.values.get("occurred_at")
@@ -135,11 +149,15 @@ def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
 
 
 def _level_of(row: Row) -> tuple[str, str]:
+    """Return the SKU and location, by which the shelves of one item are grouped."""
     return str(row.values.get("sku")), str(row.values.get("location"))
 
 
 def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
-    """Give the option `occurred_at` to rows without a time, and make dated `set` rows counts."""
+    """Give the option `occurred_at` to rows without a time, and make dated `set` rows counts.
+
+    A `set` row that is no count would drop its time, and so undo the sales since then.
+    """
     default = table.options.occurred_at
     undated_line = 0
     for row in rows:

@@ -61,6 +61,7 @@ class WrittenTimes:
         self.lines_by_hour = Counter(self._hours)
 
     def spelling(self) -> Spelling:
+        """Find how the column writes times. Its distinct hours suffice, and are far fewer."""
         return spelling_of(map(tidied, self.lines_by_hour))
 
     def period_of(self, line: int, hours: Mapping[str, Period]) -> Period | None:
@@ -95,9 +96,11 @@ class LineTimes:
         return self._written.period_of(line, self._hours)
 
     def are_recent(self, now_us: int) -> bool:
+        """Return whether the times look like fresh paperwork, unlike dates of creation."""
         return now_us - self.earliest_us <= RECENT_US and self.latest_us - now_us <= DAY_US
 
     def are_mostly_after(self, time_us: int) -> bool:
+        """Return whether most lines are later, as expiry dates are. One typo must not decide."""
         majority = 0
         for hour, period in self._hours.items():
             lines = self._written.lines_by_hour[hour]

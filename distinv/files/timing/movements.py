@@ -37,7 +37,10 @@ class _EarlyLevel:
     moved: int = 0
 
     def is_covered_by(self, variance: int) -> bool:
-        """Return whether a variance has the direction of these rows, and at least their size."""
+        """Return whether a variance has the direction of these rows, and at least their size.
+
+        A count that followed an unbooked sale of 5 finds at least 5 units missing.
+        """
         return variance >= self.moved if self.moved > 0 else variance <= self.moved
 
     def explains(self, variance: int) -> bool:
@@ -45,7 +48,10 @@ class _EarlyLevel:
         return self.is_covered_by(variance) and abs(variance) < 2 * abs(self.moved)
 
     def may_be_in(self, variance: int | None) -> bool:
-        """Return whether a variance is unknown, or too large to show that the rows came later."""
+        """Return whether a variance is unknown, or too large to show that the rows came later.
+
+        Half of the rows' quantity is enough, because other errors in the books can offset a part.
+        """
         if variance is None or self.is_covered_by(2 * variance):
             return True
         return abs(variance) > abs(self.moved)  # The books were far off, as at an opening count.
@@ -61,7 +67,10 @@ class MovementCheck:
         self._counts: dict[Key, LatestCountRow] = {}
 
     async def prepare(self) -> bool:
-        """Look up the counts, and return whether there are any. Raises VersionMismatch."""
+        """Look up the counts, and return whether there are any. Raises VersionMismatch.
+
+        Without a count, a movement gives the same stock at any time, so the dates need not be read.
+        """
         keys = await self._backend.run_blocking(lambda: sorted(set(map(key_of, self._rows()))))
         for start in range(0, len(keys), LIMITS.page_rows):
             query = query_builders.latest_counts(keys[start : start + LIMITS.page_rows])
@@ -70,7 +79,10 @@ class MovementCheck:
         return bool(self._counts)
 
     async def doubt(self, times: LineTimes, end_us: int) -> Doubt | None:
-        """Return a row that may precede its level's count, and a serious one if there is any."""
+        """Return a row that may precede its level's count, and a serious one if there is any.
+
+        A serious doubt stops the import with a question, so the variances must support it.
+        """
         if times.earliest_us >= max(count.time_us for count in self._counts.values()):
             return None
         levels = await self._backend.run_blocking(partial(self._early_levels, times))
@@ -98,7 +110,11 @@ class MovementCheck:
         return Doubt((seen or levels)[0].row, is_serious=False)
 
     def _early_levels(self, times: LineTimes) -> list[_EarlyLevel]:
-        """Return the levels with rows that may precede their counts, oldest first."""
+        """Return the levels with rows that may precede their counts, oldest first.
+
+        Only the first levels are examined, and the oldest rows are the likeliest to be in a count.
+        Rows that add up to 0 give the same stock at any time.
+        """
         levels: dict[Key, _EarlyLevel] = {}
         for row in self._rows():
             key = key_of(row)

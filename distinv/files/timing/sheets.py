@@ -47,7 +47,11 @@ class _Level:
     """A later count or `set_on_hand`, before which no entry matters."""
 
     def add(self, entry: LedgerEntry) -> None:
-        """Take the level's next older ledger entry into account."""
+        """Take the level's next older ledger entry into account.
+
+        Subtracting the collected movements from the present stock gives the books at the file's
+        time.
+        """
         if self.on_hand is None:
             self.on_hand = entry.on_hand_after
         happened_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))
@@ -61,11 +65,12 @@ class _Level:
             self.moved_during += entry.delta
 
     def _is_after(self, time_us: int) -> bool:
+        """Return whether a time is certainly later, even if the file states only a day."""
         return time_us >= self.period.end_us
 
     @property
     def is_recounted(self) -> bool:
-        """Whether a later physical count has found another figure."""
+        """Whether a later count has found another figure, which this older one would overwrite."""
         entry = self.overwrite
         if entry is None or entry.on_hand_after == self.figure or self.fits_now:
             return False
@@ -74,11 +79,15 @@ class _Level:
 
     @property
     def fits_now(self) -> bool:
+        """Whether the figure equals the present books, which suggests that it is current."""
         return self.figure == self.on_hand
 
     @property
     def fits_then(self) -> bool:
-        """Whether the figure equals the books at the start or end of its period, and not now."""
+        """Whether the figure equals the books at the start or end of its period, and not now.
+
+        A figure of 20 beside 08:00, with 5 sold at noon and 15 left, was probably counted at 08:00.
+        """
         if self.on_hand is None or self.fits_now:
             return False
         if self.overwrite is not None:
@@ -92,6 +101,7 @@ class _Level:
 
     @property
     def is_affected(self) -> bool:
+        """Whether booking the figure as of now and at its time could give different stock."""
         return bool(self.moved_after or self.moved_during or self.is_recounted)
 
 
@@ -132,7 +142,10 @@ class SheetCheck:
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
 
     def _levels(self, times: LineTimes, end_us: int) -> dict[Key, _Level]:
-        """Return the levels whose time precedes the ledger's end, with their shelves added up."""
+        """Return the levels whose time precedes the ledger's end, with their shelves added up.
+
+        Nothing has been booked after a later time, so the other levels need no check.
+        """
         levels: dict[Key, _Level] = {}
         for row in self._rows():
             key = key_of(row)
@@ -185,22 +198,28 @@ def _lead_of_current(levels: Iterable[_Level]) -> int:
 
 
 def _judge(affected: list[_Level], is_recent: bool) -> Doubt | None:
-    """Return the doubt about the levels that have changed since their times, if there is one."""
+    """Return the doubt about the levels that have changed since their times, if there is one.
+
+    Only figures that seem outdated justify stopping the import. Other changes get a warning.
+    """
     outdated = _outdated_level(affected, is_recent)
     if outdated is not None:
         return Doubt(outdated.row, is_serious=True)
     for level in affected:
-        # An earlier count can equal the present books by chance, if its variance offsets the sales.
+        # An earlier count can equal the present books too: it found 2 missing, and 2 were sold.
         if not level.fits_now or (is_recent and level.moved_after):
             return Doubt(level.row, is_serious=False)
     return None
 
 
 def _outdated_level(affected: list[_Level], is_recent: bool) -> _Level | None:
-    """Return an example if the figures seem to date from their times. Each level has one vote."""
+    """Return an example if the figures seem to date from their times. Each level has one vote.
+
+    One level proves little, because a lost unit can make a current figure equal the earlier books.
+    """
     old = [level for level in affected if level.fits_then]
     current = [level for level in affected if level.fits_now]
-    if not is_recent:  # Some figures match by chance, so old dates need an absolute majority.
+    if not is_recent:  # Old dates are rarely those of a count, so they need an absolute majority.
         return old[0] if 2 * len(old) > len(affected) else None
     if len(old) > len(current):
         return old[0]

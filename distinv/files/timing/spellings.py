@@ -81,6 +81,7 @@ class WrittenTime(NamedTuple):
     clock: Clock | None
 
     def period(self) -> Period:
+        """Return all instants that the cell can mean, since a count may fall within its day."""
         if self.clock is None:
             following = self.day + timedelta(days=1)
             return Period(_instant_us(self.day, time.min), _instant_us(following, time.min))
@@ -114,7 +115,10 @@ def read_time(text: str, *, month_first: bool = False) -> WrittenTime | None:
 
 
 def is_time(text: str) -> bool:
-    """Return whether a cell is a date in either order of day and month."""
+    """Return whether a cell is a date in either order of day and month.
+
+    This finds the columns of dates, before their order is known.
+    """
     return read_time(text) is not None or read_time(text, month_first=True) is not None
 
 
@@ -186,7 +190,10 @@ class Spelling(NamedTuple):
 
 
 def spelling_of(texts: Iterable[str]) -> Spelling:
-    """Read a column until it shows the order of day and month, and a time of day."""
+    """Read a column until it shows the order of day and month, and a time of day.
+
+    One cell such as 03/02/2026 is ambiguous, but a 13/02/2026 elsewhere in its column settles it.
+    """
     orders = [""]
     is_order_known = False
     has_dates = False
@@ -211,7 +218,10 @@ def spelling_of(texts: Iterable[str]) -> Spelling:
 
 
 def _shows_order(day_first: WrittenTime | None, month_first: WrittenTime | None) -> bool:
-    """Return whether the two readings of a cell leave only one way to read its column."""
+    """Return whether the two readings of a cell leave only one way to read its column.
+
+    13/02/2026 has only one reading, and 2026-03-02 has a form in which the order is fixed.
+    """
     if day_first is None or month_first is None:
         return True
     return day_first == month_first and day_first.day.day != day_first.day.month

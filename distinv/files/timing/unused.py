@@ -74,7 +74,11 @@ async def check_unused_times(
 
 
 def _unanswered_columns(table: Table) -> list[TimeColumn] | None:
-    """Return the unused columns of times, or None if it is settled when the lines happened."""
+    """Return the unused columns of times, or None if it is settled when the lines happened.
+
+    A person who has answered once must not be asked again. A column with another role is left out,
+    because a SKU or an order number can look like a date.
+    """
     if table.kind == "items" or table.options.occurred_at is not None:
         return None
     if chosen_column(table) is not None:
@@ -112,7 +116,10 @@ async def _check_feed(
     columns: list[TimeColumn],
     rows: Callable[[], Iterable[ImportRow]],
 ) -> None:
-    """Warn about the dates in a stock list, unless a brief check shows that they do not matter."""
+    """Warn about the dates in a stock list, unless a brief check shows that they do not matter.
+
+    Such a list usually has another system's current figures, so it must not stop or become slow.
+    """
     first_rows = await backend.run_blocking(lambda: list(islice(rows(), _FEED_ROWS_MAX + 1)))
     if len(first_rows) > _FEED_ROWS_MAX:
         _warn(table, _unchecked(columns[0]))
@@ -149,6 +156,7 @@ async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> Non
 async def _check_sheet(
     backend: Backend, table: Table, columns: list[TimeColumn], check: SheetCheck, *, may_ask: bool
 ) -> None:
+    """Ask or warn if a sheet would undo later sales. An unfinished check must not pass silently."""
     findings = await _findings(backend, columns, check)
     await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=may_ask))
     if check.is_incomplete and not any(finding.doubt for finding in findings):
@@ -158,6 +166,7 @@ async def _check_sheet(
 async def _check_movements(
     backend: Backend, table: Table, columns: list[TimeColumn], check: MovementCheck
 ) -> None:
+    """Ask or warn if a count may already contain the lines, whose goods would then move twice."""
     try:
         has_counts = await check.prepare()
     except (VersionMismatch, InvalidRequest):
@@ -174,7 +183,11 @@ async def _check_movements(
 async def _findings(
     backend: Backend, columns: list[TimeColumn], check: SheetCheck | MovementCheck
 ) -> list[_Finding]:
-    """Check each column that can hold the times of past events."""
+    """Check each column that can hold the times of past events.
+
+    If the order of day and month is unclear, the less likely reading can cause a warning, but never
+    stops the import.
+    """
     end_us = await _ledger_end_us(backend)
     now_us = max(end_us, backend.clock_us())  # The servers' clock may be ahead.
     findings = []
@@ -257,7 +270,11 @@ def _as_one(questions: list[Question]) -> Question:
 
 
 def _is_worth_asking(column: TimeColumn) -> bool:
-    """Return whether the column could be used, and no person has said to ignore it."""
+    """Return whether the column could be used, and no person has said to ignore it.
+
+    Times without a day cannot date a line, so no answer would help. An `ignore` that was only
+    guessed is not a person's answer.
+    """
     if column.day_place is None:
         return False
     layout = column.table.used_layout(None)
@@ -266,6 +283,7 @@ def _is_worth_asking(column: TimeColumn) -> bool:
 
 
 def _cause(column: TimeColumn, row: ImportRow) -> Message:
+    """Say how the stock would go wrong, with one line as an example that the user can check."""
     if column.table.wanted.subject == "stock":
         return Message(
             "the stock of {sku!r} has changed since the time in column {label!r:.60} (line "
@@ -284,6 +302,7 @@ def _cause(column: TimeColumn, row: ImportRow) -> Message:
 
 
 def _unchecked(column: TimeColumn) -> Message:
+    """Return the warning for a skipped check, because silence would suggest that all is well."""
     return Message(
         "the times in column {label!r:.60} are not used, and it could not be checked whether they "
         "would change the stock",
