@@ -312,6 +312,20 @@ async def test_undoing_a_correction_and_its_mistake_restores_the_first_layout(br
     assert await proposed_role(browser) == "subtract"
 
 
+@pytest.mark.slow
+async def test_file_without_the_chosen_column_is_settled_by_one_choice(browser, client):
+    await browser.upload("sku,quantity,Got\nMUG,9,4\n", "receive")
+    await browser.press("Read with these columns", **{"column-2": "quantity"})
+    await browser.press("Book the file")
+    assert "Choose the column" in await browser.upload("sku,quantity\nMUG,10\n", "receive")
+    await browser.press("Read with these columns", **{"column-1": "quantity"})
+    await browser.press("Book the file")
+    for content in "sku,quantity\nMUG,100\n", "sku,quantity,Got\nMUG,9,1\n":
+        await browser.upload(content, "receive")
+        await browser.press("Book the file")
+    assert await client.available("MUG") == 120
+
+
 async def test_page_does_not_take_the_first_answer(browser):
     text = await browser.upload("sku,quantity,Damaged\nMUG,50,2\n", "receive")
     assert "What does the column “Damaged” mean?" in text
