@@ -151,6 +151,9 @@ def odoo(location: str, quantity: int = 3, shelf: str = "WH/Stock") -> str:
         odoo("Emplacements virtuels/Ma société: Rebut"),
         odoo("Physical Locations/Inter-warehouse transit"),
         odoo("WH/Scrap"),
+        odoo("Customers/Export"),
+        "Location,SKU,Quantity / WH/Stock,CUP,7 / Virtual Locations/Samples,CUP,3",
+        "Location,SKU,Quantity / WH/Stock,CUP,7 / Partners/Customers/Export,CUP,3",
         odoo("Production"),
         "Location,Internal Reference,Quantity / WH/Stock,CUP,7 / Partners/Customers,CUP,3",
     ],
@@ -173,6 +176,10 @@ def test_virtual_locations_of_odoo_are_skipped(shop: Shop, text: str) -> None:
 def test_real_locations_with_similar_names_are_booked(shop: Shop, text: str) -> None:
     shop.load("set", text)
     assert sum(shop.stock.values()) == 10
+
+
+def test_location_outside_the_warehouses_of_odoo_gets_a_note(shop: Shop) -> None:
+    assert "'Samples' may be a virtual" in " ".join(shop.load("set", odoo("Samples")).notes)
 
 
 @pytest.mark.parametrize(("sellable", "on_hand"), [(True, 0), (False, 3)])

@@ -18,6 +18,11 @@ from distinv.files.words import heading_of
 
 _ROOT = re.compile("virtu[ae]l|partner|partenaire|socios?$")
 """Matches the roots of Odoo's two trees of locations outside the warehouses."""
+_VIRTUAL_TREE = re.compile(
+    "virtu[ae]l+e?(locations|lagerorte|standorte|locaties)"
+    "|(emplacements|ubicaciones|ubicazioni)virtu[ae]l(s|es|i)"
+)
+"""Matches the full name of the tree that holds no goods, whatever its branches are called."""
 _GONE = re.compile(
     "customers|kunden|client(s|es|i)|klanten"
     "|vendors|suppliers|lieferanten|fournisseurs|proveedores|fornitori|leveranciers"
@@ -68,19 +73,42 @@ class _VirtualLocations:
             return False
         if self._table.is_export:  # A copy of an inventory must be exact.
             return False
-        return self._is_virtual(location)
+        if self._is_virtual(location):
+            return True
+        self._warn_if_outside_warehouses(location)
+        return False
+
+    def _warn_if_outside_warehouses(self, location: str) -> None:
+        """Warn of a bare `Samples` beside `WH/Stock`, or of `Partners/Leeds`. Both may be real."""
+        root, slash, _ = location.partition("/")
+        if slash:
+            is_suspect = bool(_ROOT.search(heading_of(root)))
+        else:
+            is_suspect = self._table.layout.sku_format == "brackets" and self._has_paths
+        if not is_suspect:
+            return
+        note = Message(
+            "{location!r:.60} may be a virtual location of Odoo; if its goods are not for sale, "
+            "make the location unsellable",
+            location=location,
+        )
+        if note not in self._table.notes:
+            self._table.notes.append(note)
 
     def _is_virtual(self, location: str) -> bool:
-        """Judge a location by its path. Outside Odoo's own format, both of its ends must agree."""
+        """Judge a location by its path. Other programs may have a real `Scrap` or `Partners`."""
         # Some versions put the company before a name, as in `My Company: Scrap`.
         *parents, name = [heading_of(part.rpartition(":")[2]) for part in location.split("/")]
+        if parents and _VIRTUAL_TREE.fullmatch(parents[0]):
+            return True
         has_virtual_root = bool(parents and _ROOT.search(parents[0]))
         has_standard_name = bool(_GONE.fullmatch(name) or _PRODUCTION.fullmatch(name))
         is_odoo_format = self._table.layout.sku_format == "brackets"
         if not is_odoo_format:
-            return has_virtual_root and has_standard_name
+            has_standard_parent = any(map(_GONE.fullmatch, parents))
+            return has_virtual_root and (has_standard_name or has_standard_parent)
         if parents:
-            return has_virtual_root or bool(_GONE.fullmatch(name))
+            return has_virtual_root or any(map(_GONE.fullmatch, (parents[0], name)))
         return has_standard_name and self._has_paths
 
     @cached_property
