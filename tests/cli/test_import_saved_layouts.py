@@ -9,6 +9,7 @@ import pytest
 from distinv import InventoryStore, Layout
 from distinv.cli.files import confirming, import_run
 from distinv.cli.files.column_table import ROLE_MEANINGS
+from distinv.files.parsing import workbook
 from distinv.files.reading.import_rows import FILE_KINDS
 
 
@@ -34,7 +35,7 @@ def run(store, distinv, tmp_path, monkeypatch):
         monkeypatch.setattr(import_run, "_is_attended", lambda options: bool(typed))
         monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
         file = tmp_path / "file.csv"
-        file.write_text(text, encoding)
+        file.write_bytes(text if isinstance(text, bytes) else text.encode(encoding))
         return distinv("import", str(file), "--cluster", "shop", "--kind", *options.split())
 
     return run
@@ -82,6 +83,48 @@ def test_dialog_waits_once_before_the_table_and_prints_only_changes(run, store):
     assert (shown.count("TIME LIMIT"), shown.count("sample values")) == (1, 1)
     assert "'Qty', is now subtract (units to take away)" in shown
     assert mugs(store) == 90
+
+
+@pytest.fixture
+def book(monkeypatch):
+    """Return a function that makes a workbook with a number of mugs on each sheet."""
+    pytest.importorskip("python_calamine")
+    monkeypatch.setattr(workbook, "_interpreter", lambda: None)  # A child process is slow.
+
+    def book(headings=("Code", "Qty"), **quantities):
+        content = io.BytesIO()
+        with pytest.importorskip("xlsxwriter").Workbook(content) as written:
+            for name, quantity in quantities.items():
+                sheet = written.add_worksheet(name)
+                sheet.write_row(0, 0, headings)
+                sheet.write_row(1, 0, ["MUG", quantity])
+        return content.getvalue()
+
+    return book
+
+
+@pytest.mark.parametrize("headings", [("Code", "Qty"), ("sku", "quantity")])
+def test_chosen_sheet_is_remembered_and_can_be_changed(run, store, book, headings):
+    run(book(headings, Plan=50, Goods=1), "receive", "a2", "y")
+    run(book(headings, Plan=50, Goods=2), "receive")
+    run(book(headings, Plan=50, Goods=4), "receive", "y")
+    assert mugs(store) == 107
+    run(book(headings, Plan=50, Goods=4), "receive", "a1", "y")
+    assert mugs(store) == 157
+
+
+def test_sheet_with_unknown_headings_is_chosen_once(run, store, book):
+    headings = ("Teil", "Zahl")
+    typed = ("1=sku", "2=quantity", "y")
+    run(book(headings, Plan=50, Goods=1), "receive --sheet Goods", *typed)
+    run(book(headings, Plan=50, Goods=2), "receive")
+    assert mugs(store) == 103
+
+
+@pytest.mark.parametrize("names", [("north", "south"), ("Monday", "Tuesday")])
+def test_chosen_branch_or_day_is_not_remembered(run, book, names):
+    assert run(book(**dict.fromkeys(names, 1)), "receive", "a1", "y").status == 0
+    assert run(book(**dict.fromkeys(names, 2)), "receive").status == 2
 
 
 def test_every_role_is_explained():

@@ -96,6 +96,8 @@ class Dialog:
 
     def _needs_answer(self) -> bool:
         """Return whether the import would stop at a question that the person can answer."""
+        if self._review.sheet_question:
+            return True  # The person may be importing each sheet in turn.
         if self._attempt.report is not None and not self._blocking_lines():
             return False  # The questions concern single lines, which will be skipped.
         return any(question.answers for question in self._attempt.questions)
@@ -115,6 +117,8 @@ class Dialog:
     def _questions(self, limit: int = QUESTIONS_SHOWN) -> list[Question]:
         """Return the import's first questions, and the dialog's own about invalid lines."""
         questions = list(self._attempt.questions[:limit])
+        if self._review.sheet_question:
+            questions.insert(0, self._review.sheet_question)
         if count := self._blocking_lines():
             lines = "1 line is" if count == 1 else f"{count} lines are"
             text = f"{lines} rejected, which stops the whole import"
@@ -127,6 +131,8 @@ class Dialog:
         This is the only prompt with a time limit. Raises Unattended.
         """
         if self._may_confirm():
+            if self._review.sheet_question:
+                self._offer([self._review.sheet_question])
             prompt = f"Reading {self._table.summary()}. Press Enter to check, y to confirm, or"
         else:
             self._offer(self._questions(limit=1))

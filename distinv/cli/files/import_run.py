@@ -139,13 +139,17 @@ def _import_reviewed(
     if options.layout or options.guess or options.columns:
         return _Result(_import(options, given), is_confirmed=False)
     review = LayoutReview(given, SavedLayouts(config_folder() / "layouts" / "confirmed"))
+    has_saved = bool(review.saved_layouts.paths(given["kind"]))
+    locations = _location_names(options) if has_saved or may_ask else []
+    if sheet := review.recall_sheet(Path(options.file), locations):
+        say(f"note: reading the sheet {sheet!r}, which was chosen last time", to=sys.stderr)
     if may_ask:
-        if preview := _confirm(options, review):
+        if preview := _confirm(options, review, locations):
             _save(preview, review.path)
             report = _import(options, review.arguments)
             return _Result(evolve(report, unconfirmed=()), is_confirmed=True)
-    elif review.saved_layouts.paths(given["kind"]):
-        review.find_saved(Path(options.file), _location_names(options))
+    else:
+        review.find_saved(Path(options.file), locations)
     match = review.match
     if match is None:
         return _Result(_import(options, given), is_confirmed=False)
@@ -159,9 +163,10 @@ def _import_reviewed(
     return _Result(_import(options, review.arguments), is_confirmed=match.is_exact)
 
 
-def _confirm(options: argparse.Namespace, review: LayoutReview) -> ImportReport | None:
+def _confirm(
+    options: argparse.Namespace, review: LayoutReview, locations: list[str]
+) -> ImportReport | None:
     """Run the dialog. Return the confirmed preview, or None if there was nothing to ask."""
-    locations = _location_names(options)
 
     def preview() -> ImportReport:
         review.open(Path(options.file), locations)

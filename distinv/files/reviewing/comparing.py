@@ -23,14 +23,17 @@ _SETTINGS = (
 
 
 def roles_in(layout: Layout, roles: Mapping[str, str]) -> dict[str, str]:
-    """Return those `roles` whose headings the layout has, in the layout's spelling."""
+    """Return the `roles` of the layout's headings, in its spelling, as `QTY` may now be `Qty`."""
     headings = list(layout.columns)
     positions = positions_of(roles, headings)
     return {headings[position]: roles[label] for label, position in positions.items()}
 
 
 def similarity(saved: Layout, suggested: Layout) -> float:
-    """Return the share of headings that both layouts have, or 0 if they are for unrelated files."""
+    """Return the share of headings that both layouts have, or 0 if they are for unrelated files.
+
+    This finds a confirmed layout again after an export has gained or lost a column.
+    """
     shared = roles_in(saved, suggested.columns)
     if len(shared) < 2 or not saved.heading_row:
         return 0  # Almost all files share one heading, or the names of numbered columns.
@@ -56,7 +59,10 @@ def _is_from_another_source(saved: Layout, suggested: Layout) -> bool:
 
 
 def disputed_columns(saved: Layout, suggested: Layout) -> list[str]:
-    """Return the shared headings whose two roles could give different stock."""
+    """Return the shared headings whose two roles could give different stock.
+
+    A new guess must not replace such a saved role, whereas `name` against `note` does no harm.
+    """
     disputed = []
     for label, saved_role in roles_in(suggested, saved.columns).items():
         both_roles = {saved_role, suggested.columns[label]}
@@ -66,7 +72,10 @@ def disputed_columns(saved: Layout, suggested: Layout) -> list[str]:
 
 
 def lost_columns(saved: Layout, suggested: Layout) -> list[str]:
-    """Return the saved headings that affect the stock, but are gone and have no replacement."""
+    """Return the saved headings that affect the stock, but are gone and have no replacement.
+
+    A new guess would not miss them: without its `Type` column, every `OUT` line would add stock.
+    """
     present = roles_in(saved, suggested.columns)
     dispensable_roles = DESCRIPTIVE_ROLES | set(suggested.columns.values())
     if saved.kind == "receive" and set(saved.statuses.values()) == {"in"}:

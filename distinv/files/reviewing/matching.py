@@ -43,8 +43,10 @@ class Match:
 
 def exact_match(path: Path, draft: Draft) -> Match:
     """Load the layout that was confirmed for the draft's headings. Raises InvalidRequest."""
-    # A person may import each sheet of a workbook in turn, so the last choice says nothing.
-    layout = evolve(Layout.load(path), sheet=None)
+    layout = Layout.load(path)
+    if layout.sheet != draft.layout.sheet or layout.is_decision("sheet"):
+        # A person may import each sheet in turn, so the review decides whether a choice holds.
+        layout = evolve(layout, sheet=None)
     if not draft.unconfirmed and not layout.grouped:
         # Files from any source, including exports, have distinv's own headings.
         layout = evolve(layout, in_units=None, decimal=None)
@@ -83,7 +85,10 @@ def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
 
 
 def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:
-    """Return the columns that the draft would book, but that a person gave another role."""
+    """Return the columns that the draft would book, but that a person gave another role.
+
+    Guessing again would undo the correction, for example by adding a `Qty` that must be subtracted.
+    """
     corrected = []
     for label in disputed_columns(saved, draft.layout):
         is_booked = draft.layout.columns[label] not in DESCRIPTIVE_ROLES
@@ -95,7 +100,10 @@ def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:
 
 
 def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
-    """Return why headings cannot show that the layout is meant for this file, or else ""."""
+    """Return why headings cannot show that the layout is meant for this file, or else "".
+
+    Two branches send the same headings, and all files without headings look alike.
+    """
     located_roles = [role for role in layout.columns.values() if "@" in role]
     location = layout.location
     if len(located_roles) == 1:  # With a column for each location, the headings do show it.

@@ -9,14 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, fields_dict
 
-from distinv.errors import InvalidRequest
+from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import roles_in
 from distinv.files.reviewing.matching import Match, exact_match, nearest_match
 from distinv.files.reviewing.saved_layouts import SavedLayouts, file_name_of
+from distinv.files.suggesting.dated_sheets import is_period
 from distinv.layout import IGNORE, Layout
-from distinv.model import MAIN, Answer
+from distinv.model import MAIN, Answer, Question
 
 if TYPE_CHECKING:
     from distinv.files.suggesting.draft import Draft
@@ -28,7 +29,7 @@ _LAYOUT_ONLY = ("location", "scans")
 
 
 def combined(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, Any]:
-    """Combine two sets of import options. Mappings are merged, and `later` takes precedence."""
+    """Combine import options. `later` wins, but mappings merge so that earlier answers survive."""
     return Answer("", later).added_to(earlier)
 
 
@@ -56,6 +57,8 @@ class LayoutReview:
         self.samples: Mapping[str, Sequence[str]] = {}
         self.roles: Sequence[str] = ()
         """The roles to choose from."""
+        self.sheet_question: Question | None = None
+        """The question that `recall_sheet` has answered, for a person who wants another sheet."""
         self._given_columns = options.get("columns")
         self._forget_headings()
 
@@ -124,6 +127,33 @@ class LayoutReview:
         if questions:
             raise asking(*questions)
 
+    def recall_sheet(self, file: Path, locations: Sequence[str]) -> str:
+        """Select and return the sheet that a person chose in such a workbook, or else return "".
+
+        The choice of a week or of a branch is not recalled, because it holds for one import only.
+        """
+        if self.options.get("sheet"):
+            return ""
+        chosen = []
+        for path, layout in self.saved_layouts.load(self.options["kind"]).items():
+            if not layout.sheet or not layout.is_decision("sheet") or is_period(layout.sheet):
+                continue
+            with suppress(InvalidRequest):  # This file lacks the sheet.
+                found = draft_of(file, locations, self.options | {"sheet": layout.sheet}).layout
+                if found.sheet and path.name == file_name_of(found, title_location=None):
+                    chosen.append(layout.sheet)
+        if len(chosen) != 1:
+            return ""
+        try:
+            draft_of(file, locations, self.options)
+        except AnswerNeeded as error:
+            if error.questions[0].kind == "sheet":
+                self.sheet_question = error.questions[0]
+        except InvalidRequest:
+            pass  # Only the chosen sheet has to be readable.
+        self.options["sheet"] = chosen[0]
+        return chosen[0]
+
     def find_saved(self, file: Path, locations: Sequence[str]) -> None:
         """Set `match` if a confirmed layout suits the file. Raises InvalidRequest if damaged."""
         paths = self.saved_layouts.paths(self.options["kind"])
@@ -182,7 +212,7 @@ class LayoutReview:
                 self.columns.setdefault(label, IGNORE)
 
     def _use(self, layout: Layout) -> None:
-        """Make this the current layout, with the person's choices on top."""
+        """Make this the current layout, and reapply the person's choices, which a draft lacks."""
         layout = evolve(layout, **self._layout_choices)
         layout = layout.with_decisions(self._layout_choices.keys() & _LAYOUT_ONLY)
         self.layout = overridden(layout, ReadingOptions(columns=self._chosen_roles), self.amount)
@@ -202,6 +232,7 @@ class LayoutReview:
     def change(self, changes: Mapping[str, Any]) -> None:
         """Apply options of `import_file`, or the layout's `location` and `scans`."""
         options = {name: value for name, value in changes.items() if name not in _LAYOUT_ONLY}
+        self.sheet_question = None  # A person who changes anything has seen the sheets on offer.
         drops_headings = isinstance(options.get("columns"), Sequence)
         if drops_headings or _REOPENING & options.keys():
             self._forget_headings()

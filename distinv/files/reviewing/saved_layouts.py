@@ -40,7 +40,10 @@ def file_name_of(layout: Layout, title_location: str | None) -> str:
 
 
 def files_in(folder: Path, kind: str) -> list[Path]:
-    """Return a folder's layout files for one kind of import, the most recently saved last."""
+    """Return a folder's layout files for one kind of import, the most recently saved last.
+
+    The order lets the newest win among layouts that suit a file equally well.
+    """
     try:
         return sorted(folder.glob(f"{kind}-*.toml"), key=os.path.getmtime)
     except OSError:
