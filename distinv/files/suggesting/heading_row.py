@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from distinv._util.messages import Message, text_of
+from distinv._util.messages import Message, term, text_of
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.parsing.cells import CellRow, Rows
 from distinv.files.questions import asking
 from distinv.files.reading import opening
 from distinv.files.reading.cell_formats import number_of
-from distinv.files.reading.columns import Columns, labels_of, positions_of
+from distinv.files.reading.columns import SEVERAL, Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.guessed_table import GuessedTable
@@ -233,12 +233,20 @@ def _by_listed_roles(listed: Sequence[str], source: Rows, blank: GuessedTable) -
         raise InvalidRequest(text)
     headings = [role or f"column {number}" for number, role in enumerate(roles, 1)]
     columns = Columns(headings, wanted, mapped=set(roles))
-    last_positions = {role: position for position, role in enumerate(roles) if role}
-    for role, position in last_positions.items():
-        columns.assign(role, position)
+    notes = list(blank.notes)
+    for role in dict.fromkeys(filter(None, roles)):
+        positions = [position for position, other in enumerate(roles) if other == role]
+        if len(positions) > 1 and role not in (*SEVERAL, "variant", "lot"):
+            positions = positions[-1:]  # Existing jobs rely on the last column.
+            text = Message(
+                "{role} is listed more than once, and only its last column was read",
+                role=term(role),
+            )
+            notes.append(text)
+        columns.assign(role, *positions)
     has_scans = bool(wanted.amount) and wanted.amount not in roles
     layout = evolve(blank.layout, heading_row=0, scans=has_scans)
-    return evolve(blank, layout=layout, source=source, columns=columns)
+    return evolve(blank, layout=layout, source=source, columns=columns, notes=notes)
 
 
 # --- unknown headings -------------------------------------------------------------------------
