@@ -117,6 +117,8 @@ def test_contradiction_is_asked_about_once(
         (f"Store: north\n{CUPS}", AT_NORTH, f"Store: north\nSouth Coast Ltd\n{CUPS}"),
         (CUPS, {}, "SKU,Qty\nNo records found"),
         (["north"], {}, ["south"]),
+        (["Acme"], {}, ["Tool Shop"]),
+        (["Paper Depot"], {"columns": {"Qty": "quantity@main"}}, ["Tool Shop"]),
         (["List 1", "List 2"], {"sheet": "List 1"}, ["List 1", "List 2", "List 3"]),
         (["2025", "2026"], {"sheet": "2026"}, ["2025", "2026"]),
         (PRICED("1,250", "4.50"), {"decimal": ","}, PRICED("2,250", "4.50")),
@@ -142,6 +144,8 @@ def test_right_job_continues(
         ("receive", "SKU,Qty,Type\nCUP,1,IN", "SKU,Qty,Type\nCUP,1,OUT\nCUP,2,IN"),
         ("orders", "Order,SKU,Qty,What\n", "Order,SKU,Qty,What\n1,CUP,2,Sale\n2,CUP,1,Return"),
         ("receive", ["Week 1"], ["Week 2", "Week 1"]),
+        ("receive", ["Monday"], ["Tuesday", "Monday"]),
+        ("set", "Item,Ident,Qty\n", "Item,Ident,Qty\n1,AB-1,3\n2,AB-2,4\n3,AB-3,9"),
         ("receive", ["March"], ["March", "April"]),
         ("receive", CUPS, f"Store: south\n{CUPS}"),
         ("set", CUPS, "SKU,Qty\nCUP,"),
@@ -182,14 +186,18 @@ def test_status_in_a_column_of_names_is_asked_about(job: Job) -> None:
         job.run("SKU,Qty,Info\nCUP,1,cancelled")
 
 
-def test_old_layout_notes_a_likelier_stock_column(job: Job) -> None:
+def test_old_layout_asks_once_about_a_likelier_stock_column(job: Job) -> None:
     roles = {"SKU": "sku", "Received": "on_hand", "Closing balance": "ignore"}
     job.layout = Layout(kind="set", format="csv", columns=roles)
-    report = job.run("SKU,Received,Closing balance\nCUP,5,80", "set")
-    assert any("Closing balance" in note for note in report.notes)
+    text = "SKU,Received,Closing balance\nCUP,5,80"
+    with pytest.raises(AnswerNeeded, match="Closing balance") as asked:
+        job.run(text, "set")
+    job.run(text, "set", **asked.value.questions[0].answers[1].options)
+    job.run(text, "set")
 
 
-@pytest.mark.parametrize(("first", "is_old"), [("Sale", False), ("IN", False), ("IN", True)])
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("first", ["Sale", "IN"])
 def test_mixed_signs_are_asked_about_once(job: Job, first: str, is_old: bool) -> None:
     job.run(f"SKU,Qty,Direction\nCUP,1,{first}", "adjust")
     if is_old:
@@ -229,15 +237,94 @@ def test_word_in_every_order_is_not_taken_for_free_text(job: Job) -> None:
 
 
 @pytest.mark.parametrize(
-    ("heading", "first", "second"), [("Pack size", 1, 12), ("Where", "main", "north")]
+    ("kind", "heading", "first", "second"),
+    [
+        ("receive", "Pack size", 1, 12),
+        ("receive", "Where", "main", "north"),
+        ("receive", "Damaged", 0, 1),
+        ("receive", "Void", "no", "yes"),
+        ("receive", "Type", "IN", "Damaged"),
+        ("orders", "Type", "Sale", "Void"),
+        ("orders", "Type", "Sale", "Returned"),
+        ("orders", "Returned", "no", "yes"),
+        ("orders", "Paid", "yes", "no"),
+    ],
 )
 def test_old_layout_asks_once_about_a_column_that_may_have_been_uniform(
-    job: Job, heading: str, first: object, second: object
+    job: Job, kind: str, heading: str, first: object, second: object
 ) -> None:
-    start = f"SKU,Qty,{heading}\nCUP,1,"
-    job.run(f"{start}{first}")
+    start = f"reference,SKU,Qty,{heading}\nA1,CUP,1,"
+    job.run(f"{start}{first}", kind)
     job.forget_origins()
     with pytest.raises(AnswerNeeded):
-        job.run(f"{start}{second}")
-    job.run(f"{start}{second}", columns={heading: ""})
-    job.run(f"{start}{second}")
+        job.run(f"{start}{second}", kind)
+    job.run(f"{start}{second}", kind, columns={heading: ""})
+    job.run(f"{start}{second}", kind)
+
+
+@pytest.mark.parametrize(
+    ("kind", "heading", "lines"),
+    [
+        ("receive", "Pack size", ["24,12", "6,6"]),
+        ("receive", "Condition", ["1,damaged"]),
+        ("receive", "City", ["1,north", "2,York"]),
+        ("adjust", "Direction", ["1,OUT"]),
+        ("orders", "Refund", ["2,1"]),
+        ("orders", "Cancelled", ["2,yes"]),
+        ("orders", "Paid", ["1,yes", "1,no"] * 10),
+    ],
+)
+def test_old_layout_only_notes_a_column_that_seems_ignored_on_purpose(
+    job: Job, kind: str, heading: str, lines: list[str]
+) -> None:
+    rows = [f"A{number},CUP,{line}" for number, line in enumerate(lines)]
+    text = "\n".join([f"reference,SKU,Qty,{heading}", *rows])
+    job.run(text, kind, columns={heading: ""})
+    job.forget_origins()
+    assert "the layout ignores it" in " ".join(job.run(text, kind).notes)
+
+
+def test_day_of_orders_without_a_sku_gets_a_note(job: Job) -> None:
+    headings = "Name,Financial Status,Lineitem quantity,Lineitem name,Lineitem sku\n"
+    job.run(f"{headings}#1,paid,1,Cup,CUP", "orders")
+    assert "no line has a SKU" in " ".join(job.run(f"{headings}#2,paid,1,Tip,", "orders").notes)
+
+
+@pytest.mark.parametrize("decimal", [None, "."])
+def test_number_that_depends_on_a_guessed_mark_gets_a_note(job: Job, decimal: str | None) -> None:
+    job.run("SKU;Qty\nCUP;1.00", decimal=decimal)
+    notes = " ".join(job.run("SKU;Qty\nCUP;2.000").notes)
+    assert ("earlier file" in notes) == (decimal is None)
+
+
+def test_answer_for_negative_lines_outranks_the_plain_one(job: Job) -> None:
+    job.path.write_text("SKU,Qty,Direction\nCUP,-3,Move\nCUP,2,Move")
+    statuses: Any = {"Move": "skip", "Move (negative)": "out"}
+    job.store.import_file(job.path, kind="adjust", statuses=statuses)
+    assert job.store.level("CUP").on_hand == 97
+
+
+def test_plain_answer_outranks_a_guess_for_negative_lines(job: Job) -> None:
+    job.run("SKU,Qty,Direction\nCUP,-3,Sale\nCUP,2,IN", "adjust")
+    job.store.import_file(job.path, kind="adjust", layout=job.layout, statuses={"Sale": "skip"})
+    assert job.store.level("CUP").on_hand == 102
+
+
+def test_role_that_is_listed_twice_is_not_dropped_silently(job: Job) -> None:
+    job.path.write_text("A1,CUP,9,1,cancelled,paid\nA2,CUP,9,2,shipped,paid")
+    columns = ["reference", "sku", "quantity", "quantity", "status", "status"]
+    report = job.store.import_file(job.path, kind="orders", columns=columns)
+    assert job.store.level("CUP").on_hand == 98
+    assert "more than once" in " ".join(report.notes)
+
+
+def test_sheet_of_a_new_branch_is_not_taken_for_a_supplier(job: Job) -> None:
+    job.run(["Acme"])
+    with pytest.raises(AnswerNeeded, match="Branch East"):
+        job.run(["Branch East"])
+
+
+def test_branches_among_few_other_words_are_asked_about(job: Job) -> None:
+    job.run("SKU,Qty,City\nCUP,1,Ely")
+    with pytest.raises(AnswerNeeded, match="north"):
+        job.run("SKU,Qty,City\nCUP,1,north\nCUP,2,south\nCUP,3,Ely")

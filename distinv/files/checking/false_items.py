@@ -75,7 +75,7 @@ def check_line_numbers(table: Table, names: Names) -> None:
     A heading such as "Item" can mean either, and a wrong guess would create the items 1, 2 and 3.
     """
     guessed = table.heading_for("sku")
-    if guessed not in table.guessed_roles:
+    if not table.may_be_guessed(guessed):
         return
     skus = [sku for sku in names.items if not is_total(sku)]
     if not _are_line_numbers(skus) or not all(map(names.is_new, skus)):
@@ -108,10 +108,10 @@ def _are_line_numbers(skus: list[str]) -> bool:
 def _ignored_code_column(table: Table, sample_rows: int) -> str | None:
     """Return a column that was ignored by a guess, although each row has a distinct code in it."""
     rows = [row.cells for row in islice(table.cell_rows(), sample_rows)]
-    guessed_roles = table.guessed_roles
     columns = zip(*rows, strict=False)
     for label, cells in zip(table.labels(table.headings), columns, strict=False):
         codes = {cell for cell in map(str, cells) if _CODE.fullmatch(cell.strip()[:200])}
-        if guessed_roles.get(label) == "ignore" and len(codes) == len(cells):
+        is_ignored = table.layout.columns.get(label) == "ignore"
+        if is_ignored and len(codes) == len(cells) and table.may_be_guessed(label):
             return label
     return None

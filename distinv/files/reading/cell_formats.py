@@ -199,6 +199,7 @@ class NumberFormat:
         """The layout's mark. A file that contradicts it makes `1,250` ambiguous again."""
         self._quantity_marks: set[str] = set()
         self._price_marks: set[str] = set()
+        self._ambiguous_quantity = ""
 
     def note(self, text: str) -> None:
         """Record the decimal separator used by a cell in the quantity column.
@@ -209,6 +210,8 @@ class NumberFormat:
         mark = None if found is None else decimal_separator_of(found["body"])
         if mark:
             self._quantity_marks.add(mark)
+        elif mark is None and found is not None:
+            self._ambiguous_quantity = text
 
     def note_prices(self, cells: Iterable[Any]) -> None:
         """Record the decimal separators of the prices that have two decimal places.
@@ -229,6 +232,12 @@ class NumberFormat:
         if self.expected:
             marks = marks | {self.expected}
         return min(marks) if len(marks) == 1 else ""
+
+    @property
+    def settled_by_layout(self) -> str:
+        """A quantity like `2.000` that only the layout explains, to cite in a warning, or ""."""
+        has_own_mark = self.given or self._quantity_marks or self._price_marks
+        return self._ambiguous_quantity if self.expected and not has_own_mark else ""
 
     @property
     def prices_mislead(self) -> bool:

@@ -73,8 +73,8 @@ class Corrections:
         """The role of the column and the word, for each unknown word."""
         self._filled = {"status"}
         """The roles that have a word in some row. An entirely empty column raises no question."""
-        self._has_signs = False
-        """Whether the file itself has a negative quantity."""
+        self._negative_words: set[str] = set()
+        """The directions of the lines that are negative in the file itself."""
         self._negating_words: set[str] = set()
         """The directions of the lines whose positive quantities were made negative."""
         self._product_name = ""
@@ -159,7 +159,8 @@ class Corrections:
         if direction_cell == "" and is_total(str(values["sku"])):
             return Message("with a total")
         is_signed = is_negative(values[self._amount])
-        self._has_signs |= is_signed
+        if is_signed and len(self._negative_words) < _DIRECTIONS_MAX:
+            self._negative_words.add(_word(direction_cell))
         statuses = values.pop("status", {})
         meanings = [self._status(label, cell) for label, cell in statuses.items()]
         if direction_cell is not None:
@@ -176,7 +177,7 @@ class Corrections:
             self._filled.add("direction")
         if is_signed and (when_negative := self._given.get(word.casefold() + SIGNED)):
             # This answer is only for negative lines, so it is not recorded as the word's meaning.
-            return self._meaning("direction", cell, default=when_negative)
+            return _AS_DIRECTION.get(when_negative, when_negative)
         meaning = self._meaning("direction", cell, default=self._guess(str(cell)))
         if len(self.directions) < _DIRECTIONS_MAX:
             self.directions[word] = meaning or ""
@@ -230,16 +231,20 @@ class Corrections:
         return None
 
     def questions(
-        self, heading_for: Callable[[str], str], mapped: Set[str], is_guess: Callable[[str], bool]
+        self,
+        heading_for: Callable[[str], str],
+        mapped: Set[str],
+        doubts_signs: Callable[[Set[str], Set[str]], bool],
     ) -> list[Question]:
         """Ask about mixed signs and unknown words.
 
-        `mapped` holds the roles that the user or a layout gave. `is_guess` tells whether a word is
-        read as a direction without anybody having said so.
+        `mapped` holds the roles that the user or a layout gave. `doubts_signs` weighs words that
+        turned a sign against those of negative lines, since a person may have settled them.
         """
         questions = []
-        has_signs_and_words = self._has_signs and "direction" in self._filled
-        if has_signs_and_words and any(map(is_guess, self._negating_words)):
+        has_signs_and_words = bool(self._negative_words) and "direction" in self._filled
+        is_mixed = has_signs_and_words and bool(self._negating_words)
+        if is_mixed and doubts_signs(self._negating_words, self._negative_words):
             questions.append(_ask_about_mixed_signs(heading_for("direction")))
         if has_signs_and_words and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.

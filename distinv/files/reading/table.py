@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence, Set
 from functools import lru_cache
 from typing import Any
 
@@ -156,6 +156,10 @@ class Table:
                 roles[label] = role
         return roles
 
+    def may_be_guessed(self, label: str) -> bool:
+        """Return whether a column's role is open to a question, because nobody chose it."""
+        return label in self.guessed_roles
+
     def cell_rows(self) -> Iterator[CellRow]:
         """Yield the raw rows, with their cells aligned to `headings`."""
         for row in self.source(self.heading_line, len(self.headings)):
@@ -199,9 +203,7 @@ class Table:
             self._watch(row, parts, reader, cells)
         if row is None:
             self.notes.append(Message("the file has no rows"))
-        questions = corrections.questions(
-            self.heading_for, self.columns.mapped, self._is_guessed_direction
-        )
+        questions = corrections.questions(self.heading_for, self.columns.mapped, self._doubts_signs)
         self.words |= {word: meaning for word, meaning in corrections.directions.items() if meaning}
         self._finish(questions)
 
@@ -247,8 +249,12 @@ class Table:
         """Return the direction of a word that the layout lacks, if it is evident."""
         return {"+": "in", "in": "in", "-": "out", "out": "out"}.get(word.strip())
 
-    def _is_guessed_direction(self, word: str) -> bool:
-        """Return whether only a guess lets this word turn a sign. A layout tells words apart."""
+    def _doubts_signs(self, negated: Set[str], negative: Set[str]) -> bool:
+        """Return whether to ask if a positive `Sale` among negative lines is a reversal.
+
+        `negated` has the words that turned a sign, and `negative` those of lines with a minus.
+        Without a layout, a person who has mapped the column has already answered.
+        """
         return "direction" not in self.columns.mapped
 
     def _watch(

@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence, Set
 from functools import lru_cache
 from itertools import islice
 from typing import Any
 
 from attrs import define, evolve, field
 
+from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX, Table
 from distinv.files.rechecking.ignored_columns import IgnoredColumns, undecided
-from distinv.files.suggesting.headings import direction_of
+from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.suggesting.statuses import MEANINGS
 from distinv.files.suggesting.topics import topic_of
-from distinv.layout import Layout, Meaning
+from distinv.files.words import heading_of
+from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
 
@@ -42,14 +44,45 @@ class CheckedTable(Table):
         return meaning
 
     def _direction_of(self, word: str) -> str | None:
-        """Return the direction of a word that the layout's first file happened to lack."""
+        """Return the direction of a word that the first file lacked, as without a layout."""
         known = direction_of(word) if self.options.guess else None
         if known == "in" or (known and self._trusts_outgoing_words):
             return known
         return super()._direction_of(word)
 
+    def _doubts_signs(self, negated: Set[str], negative: Set[str]) -> bool:
+        """Return whether to ask about outgoing words on positive lines, in a file with signs.
+
+        A layout of release 0.4 may already hold the answer. It then gets a note instead, unless one
+        word has both signs, as a sale and its reversal do.
+        """
+        if any(map(self._is_guessed_direction, negated)):
+            return True
+        label = self.heading_for("direction")
+        is_guessable = matches("direction", label) or topic_of(label) == "kind"
+        is_chosen = self.has_handwritten_layout or self.layout.is_decision(f"columns.{label}")
+        if is_chosen or not is_guessable:
+            return False
+        for word in sorted(negated):
+            if direction_of(word) != "out" or self.layout.is_decision(f"statuses.{word}"):
+                continue  # Only a person can have given this meaning.
+            if word in negative:
+                return True
+            note = Message(
+                "some quantities are negative, and the positive ones marked {word!r:.60} were "
+                "subtracted too",
+                word=word,
+            )
+            self._warn(note)
+        return False
+
+    def _warn(self, note: str) -> None:
+        """Add a note to the report only once, although a file is read several times."""
+        if note not in self.notes:
+            self.notes.append(note)
+
     def _is_guessed_direction(self, word: str) -> bool:
-        """Return False if a person has decided the word or its column, or may have done so."""
+        """Return whether nobody can have decided the word, so that asking repeats no question."""
         layout = self.layout
         column = f"columns.{self.heading_for('direction')}"
         if layout.is_decision(column):
@@ -59,6 +92,17 @@ class CheckedTable(Table):
                 return layout.is_guess(f"statuses.{saved}")
         # A layout of unknown origin may rely on `out` and `-`, which it never had to list.
         return layout.is_guess(column) or super()._direction_of(word) is None
+
+    def may_be_guessed(self, label: str) -> bool:
+        """Include the roles that release 0.4 could have guessed, since it did not record that."""
+        if super().may_be_guessed(label):
+            return True
+        if self.has_handwritten_layout or self.layout.is_decision(f"columns.{label}"):
+            return False
+        role = self.layout.columns.get(label)
+        if role == "sku":
+            return matches(role, label) and heading_of(label) != role
+        return role == IGNORE
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
@@ -90,10 +134,37 @@ class CheckedTable(Table):
         super()._finish([*self._ignored.questions(), *questions])
         # A layout may be meant to skip all the lines of some files.
         if not self._has_skipped and not self._has_only_a_remark():
-            self._usable_rows.check(self._columns_of_file)
+            self._check_usable_rows()
         if self._usable_rows.has_rows:
             self._check_sections()
         self._doubt_guessed_unit()
+        self._warn_of_borrowed_decimal()
+
+    def _check_usable_rows(self) -> None:
+        """Stop a broken export. Orders get a note, since a day may have only fees or tips.
+
+        No answer could get such a day past the question, and a corrected export of the same orders
+        can still be imported later.
+        """
+        try:
+            self._usable_rows.check(self._columns_of_file)
+        except AnswerNeeded as error:
+            if self.kind != "orders" or error.questions[0].subject != "sku":
+                raise
+            self._warn(Message("no line has a SKU, so nothing was sold; check the export"))
+
+    def _warn_of_borrowed_decimal(self) -> None:
+        """Say so if only an earlier file tells whether `2.000` is two or two thousand."""
+        number = self.number_format.settled_by_layout
+        if not number or self.has_handwritten_layout or self.layout.is_decision("decimal"):
+            return
+        note = Message(
+            "{number!r:.60} was read with the decimal mark {mark!r} of an earlier file, because "
+            "this file does not show its own",
+            number=number,
+            mark=self.number_format.expected,
+        )
+        self._warn(note)
 
     def _has_only_a_remark(self) -> bool:
         """Return whether the only row is like `No records found`, the export of a quiet day."""
@@ -111,7 +182,7 @@ class CheckedTable(Table):
         return undecided(columns, self.layout, with_unknown=True)
 
     def _check_sections(self) -> None:
-        """Ask if the lines are grouped under the names of locations."""
+        """Ask if lines are grouped under branch names, as all would be booked at one location."""
         try:
             self._default_location.check()
         except AnswerNeeded as error:
@@ -136,7 +207,10 @@ class CheckedTable(Table):
         return super()._completed_layout(in_units)
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Read the whole file for a likelier column of SKUs. Return its heading, or else ""."""
+        """Read the whole file for a likelier column of SKUs. Return its heading, or else "".
+
+        This explains a file of unknown items. Columns that a person ignored are not proposed.
+        """
         columns_of = lru_cache(READERS_MAX)(lambda reader: undecided(reader.columns, self.layout))
         rows = ((columns_of(reader), cells) for _, reader, cells, _ in self._lines())
         return column_with_skus(rows, skus, least, short_ids=short_ids)

@@ -87,7 +87,7 @@ def _guess_again(path: Path, purpose: str, earlier: str) -> Decoding:
 
 
 def _decode_alike(path: Path, one: str, other: str) -> bool:
-    """Return whether the file has only characters that two code pages share."""
+    """Return whether two code pages give the same text, so that there is nothing to ask."""
     with path.open("rb") as file:
         while chunk := file.read(1 << 20):
             if chunk.decode(one, "replace") != chunk.decode(other, "replace"):

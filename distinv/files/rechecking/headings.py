@@ -81,7 +81,7 @@ def _has_wrong_separator(candidate: _Candidate, table: Table, sources: Mapping[s
 
 
 def _take_headings_from_layout(table: Table) -> None:
-    """Supply the headings for a file that is empty, or has no heading row."""
+    """Supply headings for an empty or headless file, because roles are assigned by heading."""
     layout = table.layout
     table.columns.headings = table.labels(list(layout.columns))
     if not layout.heading_row and set(layout.columns) != set(table.headings):

@@ -4,8 +4,7 @@ The origin of each `ignore` decides what follows from a doubt:
 
 - A decision is never doubted.
 - A guess raises the question that an import without a layout would raise.
-- An entry of unknown origin may be the answer to that very question, so the doubt becomes a note.
-  It is still asked once if the lines would get the wrong sign, pack size or location.
+- An entry of unknown origin may be the answer to that very question. See `unknown_origins`.
 """
 
 from __future__ import annotations
@@ -17,14 +16,12 @@ from typing import Any
 from attrs import evolve
 
 from distinv._util.messages import Message
-from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import READERS_MAX, Table
+from distinv.files.rechecking.unknown_origins import has_mostly_locations, is_likely_accident
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.evidence import Evidence
-from distinv.files.suggesting.headings import direction_of, matches
-from distinv.files.suggesting.statuses import meaning_of
 from distinv.files.suggesting.summaries import ColumnSummary
 from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
@@ -32,16 +29,13 @@ from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
-_SIGN_ROLES = frozenset(("direction", "subtract", "status", "cancelled", "returned_quantity"))
-"""The roles by which a layout can tell that a line moves stock the other way."""
-
 
 def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -> Columns:
     """Return a copy of the columns in which the layout's guesses are open to doubt again.
 
     A column that is ignored by a guess is `unused`, and a guessed role is not `mapped`.
     `with_unknown` also reopens entries of unknown origin: the choice of the quantity, and the
-    ignored columns whose headings are not harmless.
+    ignored columns other than prices.
     """
     system = system_of(columns.headings) if layout.grouped else None
     accounted_for = _accounted_for(layout, system)
@@ -58,7 +52,7 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
             is_open = role in (IGNORE, "lot")  # A `Bin` may turn out to hold locations.
         else:
             is_doubted = with_unknown and not layout.is_decision(entry)
-            is_open = is_doubted and role == IGNORE and topic_of(label) not in ("other", "money")
+            is_open = is_doubted and role == IGNORE and topic_of(label) != "money"
             if not is_doubted or role != columns.wanted.amount:
                 mapped.add(role.partition("@")[0])
         if is_open and heading_of(label) not in accounted_for:
@@ -69,7 +63,7 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
 
 
 def _accounted_for(layout: Layout, system: System | None) -> set[str]:
-    """Return the normalized headings that a skip rule or the shop system already deals with."""
+    """Return the normalized headings that need no doubt: a skip rule or the system covers them."""
     headings = {heading_of(label) for rule in layout.skip for label in rule.headings}
     if system is not None:
         headings.update(*system.columns.values())
@@ -85,7 +79,7 @@ class IgnoredColumns:
         self._doubting_reader = lru_cache(READERS_MAX)(_doubting_reader)
 
     def add(self, reader: RowReader, cells: Sequence[Any], values: dict[str, Any]) -> None:
-        """Add a row: all of its `cells`, and the `values` that the import reads from them."""
+        """Collect a row's ignored `cells`, which `questions` weighs against the `values` read."""
         self._evidence.add(self._doubting_reader(reader), cells, values)
 
     def questions(self) -> list[Question]:
@@ -113,7 +107,7 @@ class IgnoredColumns:
         column = self._evidence.summary(heading)
         if label is not None and layout.is_guess(f"columns.{label}"):
             if column and label in layout.free_text and offered.get(heading) == "location":
-                return not _names_location_by_chance(column, self._table)
+                return not _is_namesake_of_location(column, self._table)
             return True
         if self._table.has_handwritten_layout:
             return False
@@ -121,11 +115,7 @@ class IgnoredColumns:
             return any(entry.startswith("columns.") for entry in layout.guessed)
         if column is None:
             return False
-        if offered.get(heading) == "pack_size":
-            return True  # Sizes that were all 1 left the same entry as an answer does.
-        if offered.get(heading) == "location":
-            return _may_have_held_one_location(column, self._table)
-        return _reverses_lines(column, layout.kind)
+        return is_likely_accident(column, offered.get(heading, ""), self._table)
 
 
 def _doubting_reader(reader: RowReader) -> RowReader:
@@ -134,56 +124,19 @@ def _doubting_reader(reader: RowReader) -> RowReader:
 
 
 def _label_in(layout: Layout, heading: str) -> str | None:
-    """Return the layout's spelling of a file's heading, or None if the layout lacks it."""
+    """Return the layout's spelling of a heading, or None. Origins are recorded only under that."""
     return next(iter(positions_of(layout.columns, [heading])), None)
 
 
-def _names_location_by_chance(column: ColumnSummary, table: Table) -> bool:
-    """Return whether a column that held other words before is like a customer's `City`.
+def _is_namesake_of_location(column: ColumnSummary, table: Table) -> bool:
+    """Return whether a value only shares a branch's name, as a customer's `City` may.
 
-    Under an unknown heading, those words may have been another name for the default location.
+    The column held other words in the first file. Under an unknown heading, those may have been
+    another name for the default location, so the import must ask.
     """
     if not column.has_few_values:
         return True
-    if _has_only_locations(column, table):
+    if has_mostly_locations(column, table):
         return column.is_descriptive and column.rows == 1
     # Orders describe their customers under all sorts of headings.
     return column.is_descriptive or table.kind == "orders"
-
-
-def _may_have_held_one_location(column: ColumnSummary, table: Table) -> bool:
-    """Return whether a column of locations may be ignored only because it was once all `main`."""
-    if matches("location", column.label):
-        return False  # A guess reads such a heading, so a person has ignored it.
-    if column.is_descriptive or table.location or column.heading_for("location"):
-        return False
-    return _has_only_locations(column, table)
-
-
-def _has_only_locations(column: ColumnSummary, table: Table) -> bool:
-    words = set(map(folded, column.words))
-    return bool(words) and words <= set(map(folded, table.locations))
-
-
-def _reverses_lines(column: ColumnSummary, kind: str) -> bool:
-    """Return whether a column such as `Type` alone marks some lines as `OUT` or `Return`.
-
-    Ignoring it would book those lines with the wrong sign, which nobody can have meant. Where the
-    heading or the other words leave a doubt, the column must also hold the opposite word.
-    """
-    if column.topic not in ("kind", "") or not _SIGN_ROLES.isdisjoint(column.columns.cells):
-        return False
-    if any(-1 in signs for signs in column.signs_by_value.values()):
-        return False  # The quantities carry their own signs.
-    is_type = column.topic == "kind"
-    if kind == "orders":
-        meanings = set(map(meaning_of, column.words))
-        has_returns = not meanings.isdisjoint(("return", "refund"))
-        has_sales = "out" in map(direction_of, column.words)
-        return has_returns and (is_type or has_sales)
-    if kind not in ("adjust", "receive"):
-        return False
-    directions = set(map(direction_of, column.words))
-    if directions >= {"in", "out"}:
-        return True
-    return kind == "adjust" and is_type and directions == {"out"}

@@ -18,6 +18,7 @@ from distinv.files.suggesting.titles import (
     quantity_label,
     single_location,
 )
+from distinv.files.suggesting.topics import PLACES, words_in
 from distinv.model import MAIN, Question
 
 
@@ -41,7 +42,7 @@ def check_location(table: Table, sheet: str, earlier: str) -> None:
         if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
             continue
         question = _ask_about(mention, booked, table)
-        if _must_ask(mention, booked, table):
+        if _must_ask(mention, booked, table) and not _may_be_supplier(name, sheet, table):
             raise asking(question)
         table.notes.append(question.text)
 
@@ -55,13 +56,16 @@ def _without_outweighed(mentions: list[Mention], booked: str) -> list[Mention]:
 
 
 def _is_answered_now(table: Table) -> bool:
-    """Return whether an option of this very import, such as `on_hand@north`, gives the location."""
+    """Return whether this import has an option like `on_hand@north`, which outranks any title."""
     given = table.options.columns
     return isinstance(given, Mapping) and any("@" in role for role in given.values() if role)
 
 
 def _confirm_earlier(table: Table, earlier: str, mentions: list[Mention]) -> None:
-    """Use the location of an earlier file if this file names it too. Raises AnswerNeeded if not."""
+    """Use the location of an earlier file if this file names it too. Raises AnswerNeeded if not.
+
+    Nobody chose that location, and another branch may send a file with the same headings.
+    """
     if any(earlier in mention.names for mention in mentions):
         table.layout = evolve(table.layout, location=earlier)
         return
@@ -88,14 +92,37 @@ def _must_ask(mention: Mention, booked: str, table: Table) -> bool:
     if knows_answers and is_default:
         return True  # An import without a layout asks too.
     may_locate = mention.is_explicit or table.kind == "set"
-    follows_titles = any(name == chosen for name, chosen in layout.titles.items())
-    if follows_titles or (layout.titles and may_locate):
+    if _follows_titles(table) or (layout.titles and may_locate):
         return True  # These files name their location, and now it is another.
     if not knows_answers and booked == MAIN and not is_default:
         return False  # `on_hand@main` has no other use than to answer this question.
     if mention.likeliest_first[0] not in table.locations or booked in mention.names:
         return False
     return may_locate
+
+
+def _follows_titles(table: Table) -> bool:
+    """Return whether an earlier file was booked where its title said, so that titles matter."""
+    return any(name == chosen for name, chosen in table.layout.titles.items())
+
+
+def _may_be_supplier(name: str, sheet: str, table: Table) -> bool:
+    """Return whether a delivery's sheet, such as `Tool Shop`, only sounds like a new location.
+
+    Every supplier has another name, so a question about each would stop the job again and again.
+    """
+    if table.wanted.subject != "changes" or name not in sheet or name in table.locations:
+        return False
+    if _follows_titles(table):
+        return False
+    if any(title not in table.locations for title in table.layout.titles):
+        return True  # A person has answered that such a name is no location.
+    words = words_in(name)
+    if PLACES.issuperset(words[:1]):  # `Branch East` and `Store 2` are not names of companies.
+        return False
+    # Beside an existing `North Shop`, an `East Shop` is probably a new branch.
+    kinds_of_place = PLACES.intersection(words)
+    return all(kinds_of_place.isdisjoint(words_in(location)) for location in table.locations)
 
 
 def _ask_about(mention: Mention, booked: str, table: Table) -> Question:

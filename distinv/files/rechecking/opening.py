@@ -15,6 +15,7 @@ from distinv.files.parsing.cells import Rows, check_separator
 from distinv.files.parsing.encodings import Content
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, Wanted, ignore, positions_of
+from distinv.files.reading.corrections import SIGNED
 from distinv.files.reading.opening import (
     HEADING_ROWS,
     JSON_START,
@@ -84,11 +85,28 @@ def _with_saved_answers(options: ReadingOptions, layout: Layout) -> ReadingOptio
     """Add the layout's answers to the options, where the later stages look for them."""
     return evolve(
         options,
-        statuses=layout.statuses,
+        statuses=_statuses_of(layout),
         repeated_lines=layout.repeated_lines,
         unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
         negative_stock=options.negative_stock or layout.negative_stock,
     )
+
+
+def _statuses_of(layout: Layout) -> dict[str, str]:
+    """Return the meanings of words, in which an answer for `Sale` outranks `Sale (negative)`.
+
+    This holds only if an import wrote the negative entry itself: without a layout, skipping `Sale`
+    would skip its negative lines too.
+    """
+    statuses = dict(layout.statuses)
+    by_folded_word = {word.strip().casefold(): meaning for word, meaning in statuses.items()}
+    for word, meaning in layout.statuses.items():
+        entry = f"statuses.{word}"
+        if not word.endswith(SIGNED) or layout.is_decision(entry) or layout.format is None:
+            continue
+        if layout.is_guess(entry) or meaning == "out":  # Release 0.4 guessed no other meaning.
+            statuses[word] = by_folded_word.get(word.removesuffix(SIGNED).casefold(), meaning)
+    return statuses
 
 
 def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
@@ -137,7 +155,10 @@ def _columns_of(layout: Layout, wanted: Wanted) -> Columns:
 
 
 def _format_of(path: Path, content: Content, layout: Layout, options: ReadingOptions) -> Any:
-    """Return the file's format. The layout outweighs the file's name, but not its content."""
+    """Return the file's format. The layout outweighs the file's name, but not its content.
+
+    A job may download its CSV under a fixed name such as `export.json`.
+    """
     format = format_of(path, content, options.format)
     is_json_by_name = (
         format == "json" and not options.format and not JSON_START.match(content.start)
@@ -171,7 +192,7 @@ def _assign_roles(table: Table) -> None:
 
 
 def _trial_table(table: Table) -> Table:
-    """Return the same file with its guesses reopened, for the functions that guess."""
+    """Return a copy with the guesses reopened, so that guessing cannot alter the real columns."""
     return Table(
         table.layout,
         table.wanted,
@@ -197,7 +218,7 @@ def _adopt_roles_by_values(table: Table, trial: Table) -> None:
 
 
 def _adopt(table: Table, role: str, position: int) -> None:
-    """Give an ignored column a role, which the layout records as a new guess."""
+    """Give an ignored column a role, recorded as a guess so that later files are still checked."""
     roles = table.layout.columns
     for label, found_at in positions_of(roles, table.headings).items():
         if found_at == position:
@@ -226,7 +247,10 @@ def _check_scans(trial: Table) -> None:
 
 
 def _record_sheet(table: Table, path: Path, sheet: str, saved: Layout) -> None:
-    """Remember the sheets that a person passed over, or report that another sheet was read."""
+    """Remember the sheets that a person passed over, or report that another sheet was read.
+
+    A later import then asks only about new sheets, such as `Week 3` after `Week 2` was chosen.
+    """
     if table.options.sheet:
         table.layout = evolve(table.layout, other_sheets=other_periods(path, sheet))
     elif saved.sheet and sheet != saved.sheet:

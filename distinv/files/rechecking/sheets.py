@@ -54,7 +54,10 @@ def _load(path: Path, table: Table, sheet: str | None) -> dict[str, Rows]:
 
 
 def _check_replaceable(sheet: str, visible: Mapping[str, Rows], table: Table) -> None:
-    """Ask if the missing sheet was named after the location at which the layout books."""
+    """Ask if the missing sheet was named after the location at which the layout books.
+
+    If `Stock south` silently replaced `Stock north`, its figures would overwrite the north's.
+    """
     layout = table.layout
     if layout.is_guess("location"):
         return  # `check_location` makes the file name its own.
@@ -88,7 +91,7 @@ def _check_not_superseded(path: Path, table: Table, sheet: str) -> None:
 
 
 def _has_data(rows: Rows, table: Table) -> bool:
-    """Return whether a sheet has rows that could be imported, with the layout or without."""
+    """Return whether a sheet has importable rows. Notes or an empty template raise no question."""
     top = list(islice(rows(0, 0), table.layout.heading_row + HEADING_ROWS + 1))
     if not table.layout.heading_row:
         return any(len(row.cells) == len(table.layout.columns) for row in top)
@@ -96,7 +99,10 @@ def _has_data(rows: Rows, table: Table) -> bool:
 
 
 def _has_required_headings(row: CellRow, table: Table) -> bool:
-    """Return whether a row names all required columns, in the layout's words or in known ones."""
+    """Return whether a row names all required columns, in the layout's words or in known ones.
+
+    Known words count because an import without a layout would offer such a sheet too.
+    """
     try:
         columns = Columns(headings_in(row), table.wanted).choose(table.layout.columns)
         if table.has_scans and "sku" in columns.cells:

@@ -21,7 +21,7 @@ _INSPECTION = re.compile(r"\b(qc|qa|qs|qualit|condition|inspect|pruf)")
 
 def marks_defects(column: ColumnSummary) -> bool:
     """Return whether a column finds fault with a line that would become sellable stock."""
-    if not column.has_few_values or _defects_are_deducted(column):
+    if not column.has_few_values or defects_are_deducted(column):
         return False
     heading_words = words_in(column.label)
     is_inspection = bool(_INSPECTION.search(" ".join(heading_words)))
@@ -38,7 +38,7 @@ def marks_defects(column: ColumnSummary) -> bool:
     return _opposite_of_approval(column) in values
 
 
-def _defects_are_deducted(column: ColumnSummary) -> bool:
+def defects_are_deducted(column: ColumnSummary) -> bool:
     """Return whether only good units are booked anyway, so that a mark merely explains the rest."""
     if column.heading_for("subtract"):
         return True

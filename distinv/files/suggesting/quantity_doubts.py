@@ -230,12 +230,18 @@ def may_be_balance(column: ColumnSummary) -> bool:
     return is_bare and column.closeness.looks_like_correction
 
 
+def names_balance(heading: str) -> bool:
+    """Return whether a heading is like `Balance` or `Closing stock`, the result of movements."""
+    name = heading_of(heading)
+    if _BALANCE.search(name) or name == "closing":
+        return True
+    return mentions_stock(heading) and any(map(_FINAL.fullmatch, words_in(heading)))
+
+
 def _could_be_stock(column: ColumnSummary) -> bool:
     """Return whether a heading names a balance, or is unknown and so may name one."""
     label = column.label
-    if _BALANCE.search(heading_of(label)):
-        return True
-    if mentions_stock(label) and any(map(_FINAL.fullmatch, words_in(label))):
+    if names_balance(label):
         return True
     if matches("reference", label) or _MEASURES.intersection(words_in(label)):
         return False
