@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import shlex
 
 import pytest
 
@@ -36,7 +37,7 @@ def run(store, distinv, tmp_path, monkeypatch):
         monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
         file = tmp_path / "file.csv"
         file.write_bytes(text if isinstance(text, bytes) else text.encode(encoding))
-        return distinv("import", str(file), "--cluster", "shop", "--kind", *options.split())
+        return distinv("import", str(file), "--cluster", "shop", "--kind", *shlex.split(options))
 
     return run
 
@@ -267,3 +268,12 @@ def test_remembered_job_takes_a_new_decimal_mark_from_the_prices(run, store):
 def test_similar_file_of_another_supplier_is_not_stopped(run, store, confirmed, other):
     assert run(confirmed, "receive", "y").status == 0
     assert (run(other, "receive").status, mugs(store)) == (0, 105)
+
+
+def test_remembered_job_keeps_accepting_days_without_a_sku(run):
+    job = "orders --remember acme"
+    run("Order,Teil,Qty\n1,MUG,1\n", f"{job} --map Teil=sku")
+    custom = "Order,Teil,Qty\n{},,1\n"
+    assert "--status 'Teil: (empty)=skip'" in run(custom.format(2), job).err
+    assert run(custom.format(2), f"{job} --status 'Teil: (empty)=skip'").status == 0
+    assert run(custom.format(3), job).status == 0

@@ -284,7 +284,17 @@ def test_old_layout_only_notes_a_column_that_seems_ignored_on_purpose(
     assert "the layout ignores it" in " ".join(job.run(text, kind).notes)
 
 
-def test_day_of_orders_without_a_sku_gets_a_note(job: Job) -> None:
+def test_day_of_orders_without_a_sku_is_asked_about_once(job: Job) -> None:
+    job.run("Order,Code,Qty\n1,CUP,1", "orders")
+    custom = "Order,Code,Qty\n2,,1"
+    with pytest.raises(AnswerNeeded, match="no line has a SKU") as asked:
+        job.run(custom, "orders")
+    job.run(custom, "orders", **asked.value.questions[0].answers[-1].options)
+    job.run("Order,Code,Qty\n3,CUP,1", "orders")
+    assert "no line has a SKU" in " ".join(job.run(custom, "orders").notes)
+
+
+def test_day_of_orders_with_only_fees_gets_a_note(job: Job) -> None:
     headings = "Name,Financial Status,Lineitem quantity,Lineitem name,Lineitem sku\n"
     job.run(f"{headings}#1,paid,1,Cup,CUP", "orders")
     assert "no line has a SKU" in " ".join(job.run(f"{headings}#2,paid,1,Tip,", "orders").notes)

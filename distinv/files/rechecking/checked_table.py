@@ -11,15 +11,16 @@ from attrs import define, evolve, field
 
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
+from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns
-from distinv.files.reading.corrections import SIGNED
+from distinv.files.reading.corrections import EMPTY, SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX, Table
 from distinv.files.rechecking.ignored_columns import IgnoredColumns, undecided
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
-from distinv.files.suggesting.statuses import MEANINGS
+from distinv.files.suggesting.statuses import MEANINGS, meaning_of
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning
@@ -141,17 +142,34 @@ class CheckedTable(Table):
         self._warn_of_borrowed_decimal()
 
     def _check_usable_rows(self) -> None:
-        """Stop a broken export. Orders get a note, since a day may have only fees or tips.
+        """Stop a broken export, but not a day of orders with only fees or custom items.
 
-        No answer could get such a day past the question, and a corrected export of the same orders
-        can still be imported later.
+        Custom items look just like lost SKUs, so a person must say once that such days occur.
         """
         try:
             self._usable_rows.check(self._columns_of_file)
         except AnswerNeeded as error:
-            if self.kind != "orders" or error.questions[0].subject != "sku":
+            question = error.questions[0]
+            if self.kind != "orders" or question.subject != "sku":
                 raise
+            no_sku = f"{self.heading_for('sku')}: {EMPTY}"
+            if self.layout.statuses.get(no_sku) != "skip" and not self._has_no_goods():
+                accept = answer(Message("accept days without any SKU"), statuses={no_sku: "skip"})
+                raise asking(evolve(question, answers=(*question.answers, accept))) from None
             self._warn(Message("no line has a SKU, so nothing was sold; check the export"))
+
+    def _has_no_goods(self) -> bool:
+        """Return whether each line is a charge such as `Tip`, or is void, and so needs no SKU."""
+        telling = []
+        for position, label in enumerate(self.labels(self.headings)):
+            is_name = matches("name", label) or heading_of(label).endswith("itemname")
+            if is_name or self.layout.columns.get(label) in ("name", "status"):
+                telling.append(position)
+        for row in self.cell_rows():
+            words = [str(row.cells[position]) for position in telling if position < len(row.cells)]
+            if {"charge", "cancelled", "skip"}.isdisjoint(map(meaning_of, words)):
+                return False
+        return True
 
     def _warn_of_borrowed_decimal(self) -> None:
         """Say so if only an earlier file tells whether `2.000` is two or two thousand."""
