@@ -254,12 +254,12 @@ def test_sale_that_the_count_seems_not_to_have_seen_only_warns(shop, counted, ce
     assert (shop.mugs, len(warnings())) == (counted - 5, 1)
 
 
-def test_one_lost_unit_among_agreeing_counts_does_not_stop_orders(shop, warnings):
-    counted = {"BOWL": 9, "CUP": 9, "JUG": 8}
+@pytest.mark.parametrize("counted", [{"BOWL": 9, "CUP": 9, "JUG": 8}, {"CUP": 9, "JUG": 8}])
+def test_one_lost_unit_among_agreeing_counts_does_not_stop_orders(shop, counted, warnings):
     shop.execute([*map(calls.put_item, counted), calls.receive(dict.fromkeys(counted, 9))])
     shop.at(12).record_count(shop.open_count(), counted)
     rows = [{"reference": "17", "sku": sku, "quantity": 1, "Date": MORNING} for sku in counted]
-    assert (shop.load("orders", *rows).applied, len(warnings())) == (3, 1)
+    assert (shop.load("orders", *rows).applied, len(warnings())) == (len(counted), 1)
 
 
 @pytest.mark.parametrize(("lost", "sold"), [(1, 1), (3, 1), (9, 4)])

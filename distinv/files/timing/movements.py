@@ -92,16 +92,20 @@ class MovementCheck:
         earlier = []
         seen = []
         explained = []
+        without_variance = 0  # Such a count found the goods where the books had them.
         for level in sample:
             variance = await self._variance_of(level.count)
             if level.period.end_us <= level.count.time_us:
                 earlier.append(level)
                 if level.may_be_in(variance):
                     seen.append(level)
+                elif variance == 0:
+                    without_variance += 1
             if variance is not None and level.explains(variance):
                 explained.append(level)
         # Every stocktake has a few variances, so one level among many proves nothing.
-        if seen and 2 * len(seen) >= len(earlier):
+        are_half_seen = 2 * len(seen) >= len(earlier)
+        if are_half_seen and len(seen) > without_variance:
             return Doubt(seen[0].row, is_serious=True)
         # A date on the day of the count proves nothing, and one lost unit can resemble a sale.
         explained_units = sum(abs(level.moved) for level in explained)
