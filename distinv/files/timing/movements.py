@@ -88,7 +88,10 @@ class MovementCheck:
         levels = await self._backend.run_blocking(partial(self._early_levels, times))
         if not levels:
             return None
-        sample = levels[:_VARIANCES_MAX]
+        return await self._judge(levels[:_VARIANCES_MAX])
+
+    async def _judge(self, sample: list[_EarlyLevel]) -> Doubt:
+        """Let the variances vote on whether the goods had already moved when they were counted."""
         earlier = []
         seen = []
         explained = []
@@ -111,7 +114,7 @@ class MovementCheck:
         explained_units = sum(abs(level.moved) for level in explained)
         if 2 * len(explained) > len(sample) and explained_units > 1:
             return Doubt(explained[0].row, is_serious=True)
-        return Doubt((seen or levels)[0].row, is_serious=False)
+        return Doubt((seen or sample)[0].row, is_serious=False)
 
     def _early_levels(self, times: LineTimes) -> list[_EarlyLevel]:
         """Return the levels with rows that may precede their counts, oldest first.
