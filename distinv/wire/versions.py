@@ -56,3 +56,4 @@ class Since:
     REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4
     EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.
+    TRUSTED_SIGNALS = 5  # Stock signals are checked only where a command can have changed them.
