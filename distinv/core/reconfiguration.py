@@ -69,9 +69,9 @@ class Reconfiguration:
         self._since = node.now
         self._next_check_at = node.now + node.timing.autopilot_us
         self._commits = deque([_CommitSample(node.now, node.log.last_index)])
-        """The commit index at each heartbeat of the last second, oldest first.
+        """The commit index at each recent heartbeat, oldest first.
 
-        A follower is keeping up if it has stored everything that was committed a second ago.
+        A follower is keeping up if it has stored everything that was committed at the oldest one.
         """
         self._readiness = Readiness(node, leader)
         self.voter_entries_stored: dict[NodeId, int] = {}
@@ -282,12 +282,17 @@ class Reconfiguration:
         self._run_autopilot()
 
     def _sample_commit(self) -> None:
-        """Record the commit index once per heartbeat, and keep one sample that is a second old."""
+        """Record the commit index once per heartbeat, back to the lag that a follower may have.
+
+        That lag is a second plus two disk writes, because an entry may wait for one write before
+        its own begins. Otherwise, no learner of a busy cluster with slow disks would ever vote.
+        """
         node = self._node
         if node.now - self._commits[-1].time < node.timing.heartbeat_us:
             return
         self._commits.append(_CommitSample(node.now, node.commit))
-        while self._commits[1].time <= node.now - node.timing.autopilot_us:
+        allowed_lag_us = node.with_writes_us(node.timing.autopilot_us, 2)
+        while self._commits[1].time <= node.now - allowed_lag_us:
             self._commits.popleft()
 
     def _report_stored_entries(self) -> None:

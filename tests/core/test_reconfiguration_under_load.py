@@ -66,6 +66,17 @@ def test_learners_with_slower_disks_are_promoted(sync_ms: int) -> None:
     assert cluster.run(9_000, lambda: len(voters_of(leader)) == 3)
 
 
+def test_learners_are_promoted_if_every_disk_takes_over_a_second() -> None:
+    """A sole voter does not wait for the learners, so they are always a write or two behind."""
+    cluster = CoreCluster(1, learners=2)
+    leader = cluster.settle()
+    leader.sync_us = 1_100 * MS
+    for id in (2, 3):
+        cluster[id].sync_us = 2_400 * MS
+    write_all_the_time(cluster)
+    assert cluster.run(30_000, lambda: len(voters_of(leader)) == 3)
+
+
 @pytest.mark.parametrize("latency_ms", [20, 40, 310])
 def test_learners_with_high_latency_are_promoted(latency_ms: int) -> None:
     cluster = CoreCluster(1, learners=2, latency_us=latency_ms * MS)
