@@ -12,6 +12,7 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
+    python -m benchmarks busy-day --baseline ../old
     python -m benchmarks come-back --commands 200000
     python -m benchmarks long-link
     python -m benchmarks million --levels 1000000
@@ -41,7 +42,7 @@ from typing import Any
 
 import anyio
 
-from benchmarks import goals, machine, ratios, report, upgrade
+from benchmarks import chain_day, goals, machine, ratios, report, upgrade
 from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
@@ -188,7 +189,15 @@ def make_parser() -> argparse.ArgumentParser:
         "--baseline",
         metavar="DIR",
         type=checkout,
-        help="workers, slow-disk: also measure this checkout of distinv 0.3.0 or later",
+        help="workers, slow-disk, busy-day: also measure this checkout of distinv 0.3.0 or later "
+        "(0.4.0 for busy-day)",
+    )
+    parser.add_argument(
+        "--jobs",
+        metavar="NAME",
+        nargs="+",
+        choices=chain_day.JOBS,
+        help=f"busy-day: the jobs to run, of {', '.join(chain_day.JOBS)} (default: all)",
     )
     parser.add_argument(
         "--release",

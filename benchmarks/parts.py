@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from benchmarks import (
     births,
+    busy_day,
     calls,
     catalog,
     come_back,
@@ -69,6 +70,7 @@ BY_NAME: dict[str, Part] = {
     "reads": rates,
     "memory": rates,
     "births": births,
+    "busy-day": busy_day,
     "come-back": come_back,
     "long-link": long_link,
     "million": million,

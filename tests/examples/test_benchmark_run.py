@@ -110,6 +110,14 @@ def test_all_servers_are_replaced_under_load(run: Run) -> None:
 
 
 @pytest.mark.slow
+def test_till_sells_during_a_job_of_the_back_office(run: Run) -> None:
+    found = run("busy-day", "--levels", "2000", "--jobs", "close-shop")["busy_day"]
+    job = found["versions"]["distinv"]["jobs"]["close-shop"]
+    assert (job["problems"], job["failed_sales"]) == ([], 0)
+    assert job["longest_wait_ms"]["median"] > 0
+
+
+@pytest.mark.slow
 def test_new_server_becomes_voter_under_write_load(run: Run) -> None:
     few = ("--levels", "3000", "--keep", "2", "--seconds", "0.1")
     found = run("million", *few)["million"]
