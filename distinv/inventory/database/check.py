@@ -8,6 +8,7 @@ A value above a limit is no problem, because the limit may have been lowered aft
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, MutableMapping
 from typing import Any
 
@@ -407,10 +408,9 @@ def _hold_problems(database: Database) -> Iterator[str]:
 
 
 def _location_problems(database: Database) -> Iterator[str]:
-    rows = database.execute(
-        "SELECT name, stocked, (SELECT count(*) FROM levels"
-        " WHERE location = name AND on_hand > 0) FROM locations"
-    )
-    for name, stocked, found in rows:
+    rows = database.execute("SELECT location FROM levels WHERE on_hand > 0")
+    in_stock = Counter(location for (location,) in rows)
+    for name, stocked in database.execute("SELECT name, stocked FROM locations"):
+        found = in_stock[name]
         if stocked != found:
             yield f"location {name!r} has {found} items in stock, but its stored count is {stocked}"
