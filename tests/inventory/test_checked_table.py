@@ -120,3 +120,30 @@ def test_damaged_values_do_not_affect_the_neighboring_keys(database):
     assert table.get("b", 0) is None
     with pytest.raises(StoreDamaged, match=r"row \('b', 1\) of t does not match its checksum"):
         table.get("b", 1)
+
+
+def rows_until_error(rows):
+    found = []
+    try:
+        found.extend(rows)
+    except (StoreDamaged, sqlite3.Error) as error:
+        found.append(str(error))
+    return found
+
+
+@pytest.mark.parametrize("damage", [*DAMAGE, "UPDATE t SET value = CAST(x'ff' AS TEXT)"])
+def test_bulk_scan_gives_the_rows_and_the_error_of_scan(database, damage):
+    for damaged in range(41):  # The last number leaves the table intact.
+        table = new_table(database, complete=True)
+        table.put([("a", number, 0) for number in range(40)])
+        database.execute(f"{damage} WHERE number = ?", (damaged,))
+        for first in ((), ("a", 8), ("b",)):
+            assert rows_until_error(table.bulk_scan(first)) == rows_until_error(table.scan(first))
+
+
+def test_bulk_scan_of_an_intact_table_checks_no_row_singly(database):
+    table = new_table(database, complete=True)
+    rows = [("a", number, 0) for number in range(300)]
+    table.put(rows)
+    table.checked = pytest.fail
+    assert list(table.bulk_scan()) == rows

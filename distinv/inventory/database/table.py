@@ -18,31 +18,40 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain
+from itertools import chain, pairwise, repeat
 from operator import sub
+from struct import Struct
 from typing import Any, NamedTuple, TypeAlias
 from zlib import crc32
 
 import msgspec
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.damage import SQLITE_ERRORS
 
 Row: TypeAlias = tuple[Any, ...]
 Key: TypeAlias = tuple[Any, ...]
 """The leading columns of a row. As a bound, a key may lack its last columns, or all of them."""
+Column: TypeAlias = tuple[Any, ...]
+"""The values that consecutive rows have in one column."""
 Stored: TypeAlias = tuple[Any, ...]
 """A row that has not been checked yet, followed by its `previous` and `checksum` columns."""
 
 CHECKSUM_MASK = (1 << 31) - 1
 """SQLite stores numbers up to this one in four bytes."""
 _FOUND_AT_ONCE = 64
+_BATCH_SIZES = (16, 16, 32, 64)
+"""Rows in the first batches of a bulk scan. They are few, because the caller may stop early."""
+_BATCH_ROWS = 128
 _ROWS = 64
 """Rows per statement. Before version 3.32, SQLite allows only 999 values in a statement."""
 
 _EMPTY_HASH = blake2b(digest_size=16)
 _from_bytes = int.from_bytes
+_low_bits = Struct("<I").unpack_from
 _encode = msgspec.msgpack.Encoder().encode
 _decode_key = msgspec.msgpack.Decoder(Key).decode
 
@@ -124,6 +133,13 @@ class Table:
         rows = self.scan((), key, reverse=True) if reverse else self.scan(key)
         return (row for row in rows if row[: self._key_size] != key)
 
+    def bulk_scan(self, first: Key = ()) -> Iterator[Row]:
+        """Iterate like `scan`, with the same checks and errors, but faster over many small rows.
+
+        This reads ahead, so `scan` is better for a few rows, or for large ones.
+        """
+        return chain.from_iterable(self._batches(first))
+
     def last_key(self) -> Key:
         """Return the highest key, or () if the table is empty."""
         if self.summary.complete:
@@ -173,6 +189,48 @@ class Table:
         if stored is None or stored[: self._key_size] != key:
             self._check_start(key, stored)
         return stored
+
+    def _batches(self, first: Key) -> Iterator[Iterable[Row]]:
+        """Yield the rows from `first` on, in checked batches.
+
+        At any doubt, a scan of single rows takes over. It accepts plain rows, and raises an error
+        only if the caller gets as far as the damage.
+        """
+        reached: Key = ()
+        with suppress(StoreDamaged, *SQLITE_ERRORS):
+            cursor = self.unchecked(">=", first)
+            for size in chain(_BATCH_SIZES, repeat(_BATCH_ROWS)):
+                batch = cursor.fetchmany(size)
+                following = batch[0] if batch else None
+                if reached:
+                    self._check_link(reached, following)
+                else:
+                    self._check_start(first, following)
+                if not batch:
+                    return
+                *columns, links, checksums = zip(*batch)
+                if checksums != self._checksums_of(columns) or links[1:] != self._links_of(columns):
+                    break
+                yield zip(*columns)
+                reached = self.key_of(batch[-1])
+        yield self.after(reached) if reached else self.scan(first)
+
+    def _checksums_of(self, columns: list[Column]) -> Column:
+        """Return the checksums of many rows. This repeats `hash_of`, to save a call per row."""
+        if not self.label:
+            return tuple([self.hash_of(row) & CHECKSUM_MASK for row in zip(*columns)])
+        checksums = []
+        for encoded in map(_encode, zip(repeat(self.label), *columns)):
+            hashed = _EMPTY_HASH.copy()
+            hashed.update(encoded)
+            checksums.append(_low_bits(hashed.digest())[0] & CHECKSUM_MASK)
+        return tuple(checksums)
+
+    def _links_of(self, columns: list[Column]) -> Column:
+        """Return the links between consecutive rows, as `_link_of` would."""
+        seed = self._seed
+        pairs = pairwise(map(_encode, zip(*columns[: self._key_size])))
+        return tuple([before + crc32(before + key, seed).to_bytes(4) for before, key in pairs])
 
     def _ascending(self, first: Key, last: Key) -> Iterator[Stored]:
         if self.summary.complete and _less(self.summary.last, first):
