@@ -50,6 +50,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import Kind, Operation, Ship, parse_session_key
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.queries import History, LedgerQuery, ReservationsQuery
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
 from distinv.methods.async_inventory import AsyncInventory
@@ -272,7 +273,7 @@ class PartitionedBackend(Backend):
             for client in self._clients:
                 await export.read(client)
             await self._check_all()
-            export.exclude(routing.LAYOUT_SKU)
+            export.exclude(LAYOUT_SKU)
             return await self.run_blocking(lambda: export.write(NO_SEQ))
 
     # --- commands -----------------------------------------------------------------------------

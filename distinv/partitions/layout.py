@@ -25,9 +25,10 @@ from attrs import evolve
 from distinv.api import calls, query_builders
 from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, title_of
 from distinv.model import Item
 from distinv.partitions.requests import Requests, gather
-from distinv.partitions.routing import LAYOUT_SKU, PARTITIONS_MAX
+from distinv.partitions.routing import PARTITIONS_MAX
 
 _ADVICE = "To change the partitions, export the inventory and import it into new clusters."
 _REPAIR = "Start it with its own data directory, or restore it from its backup."
@@ -234,7 +235,7 @@ class LayoutVerifier:
                 )
 
     def _title(self, number: int) -> str:
-        return f"partition {number} of {len(self._names)}"
+        return title_of(number, len(self._names))
 
 
 async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:

@@ -14,12 +14,12 @@ from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, QueryRouting, require_all
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.outcomes import LocationRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.partitions.finishing import ORDER
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ
 from distinv.partitions.routing import (
-    LAYOUT_SKU,
     NO_STOCKTAKES,
     local_id,
     partition_number,

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
-from hashlib import sha256
 from typing import TypeAlias, assert_never
 
 from msgspec.structs import replace
@@ -17,6 +16,7 @@ from distinv.errors import InvalidRequest, InvalidSku, UnknownReservation
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol.outcomes import ReservationRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, owner_of
 
 PARTITIONS_MAX = 64
 """Maximum number of partitions.
@@ -25,8 +25,6 @@ Each partition needs its own sockets in the client, and one bit in the reference
 """
 RESERVED = "distinv:"
 """Prefix of the idempotency keys and reservation references that distinv reserves for itself."""
-LAYOUT_SKU = f"{RESERVED}partition"
-"""SKU of the item that holds a partition's layout record. See `layout`."""
 NO_STOCKTAKES = (
     "a stocktake covers a single partition; select one with .partition(sku) or .partitions, or "
     "pass --cluster NAME-1 on the command line"
@@ -56,7 +54,7 @@ def partition_number(sku: str, count: int) -> int:
     """
     if sku == LAYOUT_SKU:
         raise InvalidSku(f"the SKU {sku!r} is reserved in a partitioned inventory")
-    return 1 + int.from_bytes(sha256(sku.encode()).digest()[:8]) % count
+    return owner_of(sku, count)
 
 
 def global_id(number: int, local: int) -> int:

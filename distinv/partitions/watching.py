@@ -15,11 +15,12 @@ from attrs import evolve
 from distinv.api.backend import Backend
 from distinv.api.watching import Watch
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Item, Progress, Reservation, Subject
 from distinv.partitions.requests import gather
 from distinv.partitions.results import NO_SEQ
-from distinv.partitions.routing import LAYOUT_SKU, global_id
+from distinv.partitions.routing import global_id
 
 
 class MergedWatch:

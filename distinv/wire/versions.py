@@ -57,3 +57,4 @@ class Since:
     ROW_CHECKSUMS = 4
     EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.
     TRUSTED_SIGNALS = 5  # Stock signals are checked only where a command can have changed them.
+    OWNED_ITEMS = 5  # A partition creates no item that belongs to another partition.

@@ -37,6 +37,7 @@ from distinv.errors import (
     TooManyLines,
     Unavailable,
 )
+from distinv.files.booking.copied_partition import suspend_ownership
 from distinv.files.booking.importing import (
     ATTEMPTS_MAX,
     BATCH_BYTES,
@@ -66,6 +67,7 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rejections import Reason, reason_of
 
 BATCH_ROWS = 500
@@ -268,6 +270,8 @@ class BatchImport(Import):
     async def send(self, show: ShowProgress, *, skip: bool) -> None:
         """Send the batches. Stop at the first rejected line, unless `skip` is true."""
         await self.details.check_servers(self._backend)
+        if LAYOUT_SKU in self._names.items and not self._backend.is_partitioned:
+            await suspend_ownership(self._backend, self._spool)
         await self._create_locations()
         in_flight: deque[_InFlight] = deque()
         is_first = True

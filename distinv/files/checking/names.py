@@ -10,7 +10,13 @@ from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.credentials import Claims
-from distinv.errors import ItemDiscontinued, PermissionDenied, UnknownItem, UnknownLocation
+from distinv.errors import (
+    InvalidSku,
+    ItemDiscontinued,
+    PermissionDenied,
+    UnknownItem,
+    UnknownLocation,
+)
 from distinv.files.checking.barcodes import CodeLookup
 from distinv.files.parsing.encodings import misreadings
 from distinv.files.questions import answer, asking
@@ -18,6 +24,7 @@ from distinv.files.reading.cell_formats import clean, describe_damage, folded, i
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, other_owner
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Answer, Location, Question
 
@@ -59,6 +66,8 @@ class Names:
         """For each code that is a barcode and no SKU, the SKUs of the items that have it."""
         self._similar: dict[str, str | None] = {}
         """Maps each new SKU (normalized) to a similar existing SKU, or to None."""
+        self._partition: ItemRow | None = None
+        """The layout record, if the file brings new SKUs to a single partition."""
         self._similar_locations = _locations_by_spelling(existing)
         self.unsellable = frozenset(location.name for location in existing if not location.sellable)
         known = {location.name for location in existing}
@@ -81,7 +90,7 @@ class Names:
         has_only_skus = self._table.is_export or has_barcode_column
         lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
         self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
-        await scan_items(backend, self._note_similar, lookup.note)
+        await scan_items(backend, self._note_similar, self._note_partition, lookup.note)
         self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
 
     def _note_known(self, items: Iterable[ItemRow]) -> None:
@@ -108,6 +117,12 @@ class Names:
             for garbled in misreadings(item.sku):
                 if self.is_new(garbled):
                     self._similar[folded(garbled)] = item.sku
+
+    def _note_partition(self, items: Iterable[ItemRow]) -> None:
+        """Find the layout record. If the file has one too, only the servers know what applies."""
+        for item in items:
+            if item.sku == LAYOUT_SKU and LAYOUT_SKU not in self.items:
+                self._partition = item
 
     def existing_skus(self) -> dict[str, str]:
         """Return the SKU that each new code certainly stands for, so that it can be replaced.
@@ -154,12 +169,29 @@ class Names:
                     item_problems[sku] = UnknownItem.code, cause
             elif item.discontinued and self._table.layout.kind == "receive":
                 item_problems[sku] = discontinued(sku)
+        item_problems.update(self._foreign_items())
         self._similar.clear()  # This can be large.
         location_problems: Problems = {}
         for name in self.new_locations:
             if cause := self._check_location(name):
                 location_problems[name] = UnknownLocation.code, cause
         return item_problems, location_problems
+
+    def _foreign_items(self) -> Problems:
+        """Return the new SKUs of other partitions, so that no import fails halfway."""
+        problems: Problems = {}
+        if self._partition is None or not self.creates:
+            return problems
+        for sku in self.new:
+            if owner := other_owner(sku, self._partition):
+                text = Message(
+                    "{sku!r} belongs to partition {owner}; import the file with --partitions. If "
+                    "this cluster is no longer a partition, delete the item 'distinv:partition'",
+                    sku=sku,
+                    owner=owner,
+                )
+                problems[sku] = InvalidSku.code, text
+        return problems
 
     def _check_sku_column(self) -> None:
         """Raise AnswerNeeded if a guessed SKU column matches no item, but another column does.

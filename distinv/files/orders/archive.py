@@ -1,4 +1,4 @@
-"""Decide whether an order can be booked although old history has been archived.
+"""Decide whether an order can be booked although old history has been archived or left behind.
 
 The ledger then no longer proves that an order is new, or that a return is not booked yet. Units are
 `Counter`s: `a - b` stops at 0, `a | b` is the maximum, and `a <= b` compares every key.
@@ -32,7 +32,9 @@ class ArchiveCheck:
 
         `assume_new` anticipates the answer that whatever the ledger lacks was never booked.
         """
-        if not self.ledger.has_archive:
+        if self.ledger.is_complete:
+            return False
+        if self.ledger.move is not None and self.ledger.move.precedes(order):
             return False
         booked = self.ledger.balance(order.reference)
         if booked.history == "whole":
@@ -101,15 +103,24 @@ class ArchiveCheck:
         # The file does not state the quantity, or states more than the ledger has.
         return bool(order.emptied or ordered - in_ledger)
 
-    def plan_unknown(self, order: Order) -> Plan:
-        """Ask about an order for which `is_unknown` holds, or leave it out if the user said so."""
-        if self.options.archived_orders == "skip":
-            return Plan.ignoring(order, _LEFT_OUT)
-        text = Message(
+    def _doubt_about(self, order: Order) -> Message:
+        if self.ledger.move is not None:
+            return Message(
+                "cannot tell whether order {reference!r} was booked before the stock was imported "
+                "into these partitions; if it was, book any change or return by hand",
+                reference=order.reference,
+            )
+        return Message(
             "cannot tell whether order {reference!r} was booked before, because old history has "
             "been archived; if it was, book any change or return by hand",
             reference=order.reference,
         )
+
+    def plan_unknown(self, order: Order) -> Plan:
+        """Ask about an order for which `is_unknown` holds, or leave it out if the user said so."""
+        if self.options.archived_orders == "skip":
+            return Plan.ignoring(order, _LEFT_OUT)
+        text = self._doubt_about(order)
         leave_out = Message("leave such orders out")
         if not self.is_unknown(order, assume_new=True):
             answers = (

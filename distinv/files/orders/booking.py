@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import chain, groupby, product
+from itertools import chain, filterfalse, groupby, product
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -102,6 +102,9 @@ class OrderBooking:
         """Compare the file with the ledger, and preview the changes. This sends no commands."""
         backend = self._backend
         await self._ledger.load(await backend.run_blocking(self._job.references))
+        if move := self._ledger.move:
+            undated = await backend.run_blocking(partial(move.undated, self._job.all_rows()))
+            await move.load_numbers(backend, filterfalse(self._ledger.has, undated))
         await backend.run_blocking(self._sort_orders)
         if backend.is_partitioned:  # An order may look changed only because it is half booked.
             for order in self._others:

@@ -95,6 +95,12 @@ class OrderImport(Import):
         implied_sales = {sale_named(reference, "", self.prefix) for reference in found.references}
         return {*found.references, *found.emptied, *found.sales, *implied_sales} - {""}
 
+    def all_rows(self) -> Iterator[ImportRow]:
+        """Yield the rows as they were read, including those without units."""
+        yield from self._spool
+        for rows in self.first_pass.emptied.values():
+            yield from rows
+
     def orders(self) -> Iterator[Order]:
         """Yield the valid orders, and reject or ignore all other lines. Call this only once."""
         self._settle_unreadable_lines()

@@ -29,6 +29,7 @@ from distinv.files.booking.marks import (
 from distinv.files.booking.senders import Senders
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance, Coverage
+from distinv.files.orders.move import Move
 from distinv.files.orders.reversals import Chains, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.compatibility import effects_of
@@ -96,6 +97,8 @@ class OrderLedger:
         self._archived_to = 0
         self._begins_us: int | None = None
         """Time of the oldest entry that is not archived, if known."""
+        self.move: Move | None = None
+        """The move that left the older ledger behind, unless an archive hides even more."""
         self.reservations: dict[str, dict[int, Reservation]] = {}
         """The open reservations of each order. If there is an archive, also the ended ones."""
         self._keys: dict[Key, Key] = {}
@@ -115,6 +118,10 @@ class OrderLedger:
             self._forms = await self._recent_number_forms()
             spellings = [other for reference in references for other in self._spelled(reference)]
             references = {*references, *spellings}
+        elif oldest and not self.has_archive:
+            self.move = await Move.find(backend, oldest.items[0])
+            if self.move is not None:
+                self._begins_us = self.move.time_us
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
         await self._load_reservations(references)
         await self._load_entries(references, command_count=oldest.as_of - oldest.archived_to)
@@ -342,9 +349,14 @@ class OrderLedger:
         """Whether old history has been archived, so that the ledger may lack booked orders."""
         return self._archived_to > 0
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether the ledger has every booking. What a move left behind counts as archived."""
+        return not self.has_archive and self.move is None
+
     def may_be_archived(self, occurred_us: int | None) -> bool:
         """Return whether the archived history could contain an event of this time."""
-        if not self.has_archive:
+        if self.is_complete:
             return False
         if occurred_us is None or not self._begins_us:
             return True
@@ -380,7 +392,7 @@ class OrderLedger:
         Units that the ledger lacks are safe to sell only if they cannot have left in an archived
         parcel.
         """
-        if not self.has_archive:
+        if self.is_complete:
             return "whole"
         sales = [
             movement for movement in self._entries.get(reference, []) if movement.kind == "sale"

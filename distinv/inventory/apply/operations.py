@@ -37,6 +37,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, other_owner
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -170,6 +171,7 @@ def _put_item(transaction: Transaction, operation: PutItem | PutItemWithBarcodes
     _check_item_version(operation.sku, cell, operation.if_version)
     threshold = None
     if cell is None:
+        _check_ownership(transaction, operation.sku)
         cell = ItemCell(operation.sku)
         transaction.add_undo(tables.remove_item, cell)
     else:
@@ -184,6 +186,18 @@ def _put_item(transaction: Transaction, operation: PutItem | PutItemWithBarcodes
 
 applies(PutItem)(_put_item)
 applies(PutItemWithBarcodes)(_put_item)
+
+
+def _check_ownership(transaction: Transaction, sku: str) -> None:
+    """Reject a new item that belongs to another partition, where its stock is kept and sold."""
+    if transaction.protocol < Since.OWNED_ITEMS:
+        return
+    record = transaction.tables.find_item(LAYOUT_SKU)
+    if record is None:
+        return
+    owner = other_owner(sku, record.row())
+    if owner is not None:
+        raise OperationRejected(Reason.OTHER_PARTITION, sku, owner)
 
 
 def _change_unit(

@@ -330,6 +330,13 @@ class Reason(IntEnum):
         "Seq {} undid a reversal. It cannot be reversed like this, because seq {} is archived or "
         "has several movements. Use adjust instead.",
     )
+    # Added in protocol 5.
+    OTHER_PARTITION = (
+        107,
+        InvalidSku,
+        "{!r} belongs to partition {}, so create it there. If this cluster is no longer a "
+        "partition, delete the item 'distinv:partition'.",
+    )
 
 
 SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW

@@ -1,0 +1,38 @@
+"""The rule that assigns each SKU to one partition, which clients and servers must agree on.
+
+A server knows that it is a partition only from the layout record that `partitions.layout` writes.
+The hash and the record's name must never change, because stored data depends on them.
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import sha256
+
+from distinv.inventory.protocol.outcomes import ItemRow
+
+LAYOUT_SKU = "distinv:partition"
+"""SKU of the item that holds a partition's layout record."""
+_TITLE = re.compile(r"partition (?P<number>[1-9][0-9]?) of (?P<count>[1-9][0-9]?)")
+
+
+def title_of(number: int, count: int) -> str:
+    """Return the name of a partition's layout record."""
+    return f"partition {number} of {count}"
+
+
+def owner_of(sku: str, count: int) -> int:
+    """Return the number of the partition that owns `sku`, from 1 to `count`."""
+    return 1 + int.from_bytes(sha256(sku.encode()).digest()[:8]) % count
+
+
+def other_owner(sku: str, record: ItemRow) -> int | None:
+    """Return the partition that owns `sku`, or None if the cluster with this record may have it.
+
+    A discontinued record restricts nothing. It marks a copy of a partition, or a former one.
+    """
+    title = _TITLE.fullmatch(record.name)
+    if title is None or record.discontinued:
+        return None
+    owner = owner_of(sku, int(title["count"]))
+    return None if owner == int(title["number"]) else owner
