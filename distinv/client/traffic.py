@@ -32,6 +32,7 @@ from distinv.wire.codec import decode_untrusted, encode, encode_bundled
 from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.mark import BEGINNING
 from distinv.wire.messages import (
+    BUSY_PONG,
     Answer,
     Beacon,
     ClusterDissolved,
@@ -97,7 +98,7 @@ class Traffic:
             SessionOpened: self._on_opened,
             SessionEnded: lambda server, message, now: self.closer.ended(message),
             Servers: self.router.on_servers,
-            Pong: self.router.on_pong,
+            Pong: self._on_pong,
             StatusReply: self._on_status,
             KeyAnswer: self._on_key_answer,
             SnapshotPart: self.snapshots.on_part,
@@ -407,6 +408,11 @@ class Traffic:
         self.router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )
+
+    def _on_pong(self, server: Server, message: Pong, now: int) -> None:
+        self.router.on_pong(server, message, now)
+        if message.number == BUSY_PONG:
+            self.polls.on_busy(server.node, now)
 
     def _on_key_answer(self, server: Server, message: KeyAnswer, now: int) -> None:
         self.polls.reply(server.node, message, self._reachable())

@@ -112,18 +112,30 @@ class Follower:
 
     def acknowledge(self) -> None:
         """Send a `HeartbeatAck` to the leader."""
+        self._node.hold_for_promise(self._heartbeat_ack(self._node.now))
+
+    def signs_of_life(self, now: int) -> list[Send]:
+        """Answer the last heartbeat again. Its round is old, so this confirms no newer read."""
+        node = self._node
+        if node.leader is None or node.stalled:
+            return []
+        if node.promise_write_id > node.durability.durable_write_id:
+            return []  # An acknowledgement tells the leader that its ballot is stored here.
+        return [self._heartbeat_ack(now)]
+
+    def _heartbeat_ack(self, now: int) -> Send:
         node = self._node
         ack = HeartbeatAck(
             node.leader_ballot,
             self._acknowledged(),
             node.commit,
             self._round,
-            node.clock_us,
+            now + node.clocks.own_offset_us,
             node.protocol,
             node.abstains,
             node.multicast,
         )
-        node.hold_for_promise(Send(self._leader(), ack))
+        return Send(self._leader(), ack)
 
     def on_append(self, message: Append) -> None:
         node, log = self._node, self._node.log

@@ -22,6 +22,7 @@ from distinv.core.events import (
     NotAppended,
     ReadFailed,
     ReadReady,
+    Send,
 )
 from distinv.core.leadership_transfer import LeadershipTransfer
 from distinv.core.pacing import Pacer
@@ -419,16 +420,23 @@ class Leader:
 
     def _send_heartbeats(self) -> None:
         node = self._node
+        for send in self.signs_of_life():
+            node.emit(send)
+        self._heartbeat_at = node.now + node.timing.heartbeat_us
+
+    def signs_of_life(self) -> list[Send]:
+        """Return a heartbeat for each follower."""
         heartbeat = self._heartbeat()
         has_quorum = self._has_quorum_without_lost()
+        sends = []
         for peer, progress in self._peers.items():
             if progress.mode is Mode.PROBE and has_quorum:
                 # The follower may have restarted from an older copy of its disk.
                 reminder = replace(heartbeat, acknowledged=progress.acknowledged)
-                node.send(peer, reminder)
+                sends.append(Send(peer, reminder))
             else:
-                node.send(peer, heartbeat)
-        self._heartbeat_at = node.now + node.timing.heartbeat_us
+                sends.append(Send(peer, heartbeat))
+        return sends
 
     def _has_quorum_without_lost(self) -> bool:
         """Return whether the leader has a quorum, not counting followers that lost their links.

@@ -147,6 +147,13 @@ class Node(Replica):
         """
         return self.role.deadline() if self.bootstrap is None else self.bootstrap.deadline()
 
+    def signs_of_life(self, now: int) -> list[Send]:
+        if isinstance(self.role, Leader):
+            return self.role.signs_of_life()
+        if isinstance(self.role, Follower):
+            return self.role.signs_of_life(now)
+        return []
+
     # --- role transitions -------------------------------------------------------------------------
 
     def become_follower(self, leader: NodeId | None, ballot: Ballot, grace_us: int = 0) -> None:

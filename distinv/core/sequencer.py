@@ -17,7 +17,7 @@ from distinv.config import Limits, Timing
 from distinv.core.bootstrap import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
-from distinv.core.events import Effect, Event, InvariantBroken, LogMessage, ServerState
+from distinv.core.events import Effect, Event, InvariantBroken, LogMessage, Send, ServerState
 from distinv.core.log import Log
 from distinv.core.protocols import Holdout
 from distinv.core.quorum import Membership
@@ -192,6 +192,13 @@ class Sequencer(ABC):
         """Return whether this server can reach a quorum (or the shared log), even if there is no
         leader.
         """
+
+    def signs_of_life(self, now: int) -> list[Send]:
+        """Return the messages that keep the peers from suspecting this server in a long turn.
+
+        This changes no state, so it may be called at any point between two steps.
+        """
+        return []
 
     @abstractmethod
     def name_of(self, node: NodeId) -> str:

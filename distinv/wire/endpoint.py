@@ -305,6 +305,19 @@ class Endpoint:
         if chunk is not None:
             self._by_address.setdefault((address, seal or self._seal), []).append(chunk)
 
+    def separate_datagram(self, peer: NodeId, body: bytes) -> tuple[Address, bytes] | None:
+        """Return a datagram with only this short unordered message, and leave all queues alone.
+
+        Return None if the peer is not connected.
+        """
+        known = self._peers.get(peer)
+        if known is None or known.address is None or not known.boot:
+            return None
+        data = self._datagram(known.boot, encode_unordered(body), known.seal)
+        self.stats.sent_datagrams += 1
+        self.stats.sent_bytes += len(data)
+        return known.address, data
+
     def _unordered(self, body: bytes) -> bytes | None:
         if CHUNK_BYTES + len(body) > self._room_bytes:
             self._drop("unordered message too long")

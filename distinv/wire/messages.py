@@ -624,6 +624,10 @@ class Ping(_Message, frozen=True, tag=59):
     number: Number
 
 
+BUSY_PONG = 0
+"""The number of the pongs that a leader sends unasked during a long turn. Pings count from 1."""
+
+
 class Pong(_Message, frozen=True, tag=60):
     """The reply to a `Ping`. If it names no leader, clients switch to another server. Unordered."""
 

@@ -77,3 +77,24 @@ def test_marking_or_suspending_an_unknown_peer_has_no_effect() -> None:
     server.endpoint.mark_client(client.id)
     server.endpoint.suspend(client.id)
     assert server.endpoint.deadline() is None
+
+
+def test_separate_datagram_bypasses_a_suspended_link_and_its_queues() -> None:
+    network, server, client = server_and_client()
+    server.endpoint.suspend(client.id)
+    server.endpoint.send(client.id, b"reply", network.now)
+    server.endpoint.send_now(client.id, b"queued", network.now)
+    datagram = server.endpoint.separate_datagram(client.id, b"heartbeat")
+    assert datagram is not None
+    address, data = datagram
+    arrived = client.endpoint.receive_untrusted(data, server.address, network.now)
+    assert address == client.address
+    assert [(message.body, message.fresh) for message in arrived] == [(b"heartbeat", True)]
+
+
+def test_separate_datagram_needs_a_handshake() -> None:
+    network = Network(1)
+    server, client = network.host(1), network.host(2)
+    assert server.endpoint.separate_datagram(client.id, b"heartbeat") is None
+    server.endpoint.connect(client.id, client.address, network.now)
+    assert server.endpoint.separate_datagram(client.id, b"heartbeat") is None

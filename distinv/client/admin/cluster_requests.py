@@ -169,6 +169,12 @@ class Polls:
             if server not in poll.replies:
                 poll.sent.pop(server, None)
 
+    def on_busy(self, server: NodeId, now: int) -> None:
+        """Keep waiting for a server that will reply after its long turn."""
+        for poll in self.open.values():
+            if server in poll.sent and server not in poll.replies:
+                poll.settle_at = now + self._timeout_us
+
     def reply(self, source: NodeId, message: PollReply, servers: list[NodeId]) -> None:
         poll = self.open.get(message.number)
         if poll is None or source not in poll.sent:

@@ -29,6 +29,7 @@ from distinv.testing.simulator.faults.generator import (
     draw_late,
     draw_later,
     draw_pace,
+    draw_slow_commands,
     draw_switches,
 )
 from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Damage, Fault, LoseWrite, Rot
@@ -240,6 +241,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
         return plan
     random = Random(f"later {seed}")
     later = draw_later(random, servers, duration_us)
+    later += draw_slow_commands(Random(f"slow commands {seed}"), servers, duration_us)
     if plan.sealed:
         later = (*later, *draw_keys(Random(f"keys {seed}"), clients, duration_us))
     faults = sorted((*plan.faults, *later), key=lambda each: each.at_us)

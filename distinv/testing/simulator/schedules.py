@@ -13,7 +13,7 @@ from distinv._util.deprecation import deprecated_aliases
 from distinv.testing.simulator.cluster.settings import MS
 from distinv.testing.simulator.cluster.world import FOREVER_US
 from distinv.testing.simulator.faults.generator import draw_switch
-from distinv.testing.simulator.faults.kinds import Trap
+from distinv.testing.simulator.faults.kinds import SlowCommand, Trap
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script, Until
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
@@ -690,6 +690,32 @@ def surplus_servers(stage: Scenario) -> Script:
     for server in stage.servers[4:]:
         stage.cluster.start(server)
     yield stage.eventually("all servers have joined", lambda: all(s.applied for s in stage.servers))
+    yield Heal(tuple(stage.servers))
+
+
+@_schedule("slow-commands", servers=3, settings=("loss=0", "sync_us=300"))
+def slow_commands(stage: Scenario) -> Script:
+    """Commands take seconds on the leader, on its followers, and then on all servers.
+
+    Without another fault, slow commands must cause no election.
+    """
+    yield stage.wait_for_commands()
+    leader = yield from stage.wait_for_leader()
+    yield stage.until(
+        "all servers follow the leader",
+        lambda: all(stage.node(server).leader == leader.node_id for server in stage.servers),
+    )
+    # A server that suspects its leader or steps down takes a new role.
+    roles = [stage.node(server).role for server in stage.servers]
+    followers = tuple([server.name for server in stage.servers if server is not leader])
+    for targets in ((leader.name,), followers, (leader.name, *followers)):
+        for_us = stage.random.randrange(800 * MS, 2_500 * MS)
+        SlowCommand(0, targets, for_us).inject(stage.cluster)
+        yield stage.wait_for_responses()
+        yield stage.sleep(stage.world.timing.suspect_floor_us)  # The followers apply later.
+        yield stage.wait_for_responses()
+        for server, role in zip(stage.servers, roles):
+            stage.check(stage.node(server).role is role, f"{server.name} keeps its role")
     yield Heal(tuple(stage.servers))
 
 

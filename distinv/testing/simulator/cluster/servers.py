@@ -43,6 +43,7 @@ from distinv.testing.simulator.cluster.server_files import (
     repair_journal,
 )
 from distinv.testing.simulator.cluster.server_jobs import BackgroundWork
+from distinv.testing.simulator.cluster.server_long_turns import LongTurns
 from distinv.testing.simulator.cluster.server_operator import Operator
 from distinv.testing.simulator.cluster.server_store import SimStore, WatchedMachine
 from distinv.testing.simulator.cluster.server_traps import TrapSpringer, WriteTrap
@@ -84,6 +85,7 @@ class SimServer(Process):
         self.store = SimStore(self)
         self._snapshots = self.store.snapshots
         self._background = BackgroundWork(self)
+        self.long_turns = LongTurns(self)
         self._last_log: Log | None = None
         """The log of the most recent engine."""
         self.node_id = NodeId(0)
@@ -159,6 +161,7 @@ class SimServer(Process):
         self.displaced = None
         self._trap_springer.reset()
         self._background.reset()
+        self.long_turns.reset()
         # A server with an empty disk gets a new id, because ids are never reused.
         self.node_id = recovered.node if recovered.node is not None else world.random_id()
         random = Random(f"{self.name} {self._incarnation} {world.seed} {world.plan.stream}")
@@ -496,6 +499,8 @@ class SimServer(Process):
 
     def turn(self) -> None:
         """Run one turn of the identity check or of the engine."""
+        if self.long_turns.is_busy:
+            return
         now = self.now
         try:
             if self._identity_check is not None:
@@ -531,6 +536,12 @@ class SimServer(Process):
 
     def _take_turn(self, engine: Engine, now: int) -> None:
         """Run the engine as `runtime/driver.py` does, check it, and schedule its next turn."""
+        if self.long_turns.must_end_turn:
+            # As in the real runtime, the turn ends before the waiting datagrams are read.
+            self.long_turns.must_end_turn = False
+            self._carry_out(engine, engine.end_turn(now))
+            self.wake_now()
+            return
         self._feed(engine, now)
         defers = engine.applier.defers(now)
         if defers:
@@ -580,9 +591,13 @@ class SimServer(Process):
             if self.engine is None or not engine.apply_waiting:
                 return
         self._applied_at = now
+        first = self.applied + 1
         room = APPLY_PER_TURN
         while room and engine.apply_waiting:
             room -= engine.apply_more(now, room)
+        self.long_turns.on_applied(first, self.applied)
+        if self.long_turns.is_busy:
+            return
         # Every turn must be ended once, and again if applying has produced replies.
         if is_only_applying or engine.has_output:
             self._carry_out(engine, engine.end_turn(now))

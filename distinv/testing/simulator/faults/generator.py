@@ -146,6 +146,19 @@ def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, .
     return tuple(faults)
 
 
+def draw_slow_commands(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
+    """Generate, for some runs, commands that are slow on all servers or on only one."""
+    if random.random() >= 0.2:
+        return ()
+    names = tuple([f"server-{number}" for number in range(servers)])
+    faults = []
+    for _ in range(random.choice((1, 1, 3))):
+        at_us = random.randrange(duration_us * 9 // 10)
+        targets = random.choice((names, names, (LEADER,), (random.choice(names),)))
+        faults.append(kinds.SlowCommand(at_us, targets, random.randrange(100 * MS, 1_000 * MS)))
+    return tuple(faults)
+
+
 _Kind = tuple[float, int, int, Callable[[int], Fault]]
 """Parameters for generating one kind of fault.
 

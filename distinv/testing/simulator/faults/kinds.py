@@ -219,6 +219,24 @@ class Pause(Fault):
 
 
 @frozen
+class SlowCommand(Fault):
+    """Some servers need a long time to apply the next entry, and read no messages meanwhile."""
+
+    targets: tuple[str, ...]
+    for_us: int
+
+    def __str__(self) -> str:
+        return f"the next entry takes {_ms(self.for_us)} on {', '.join(self.targets)}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        next_index = len(cluster.world.history.hashes)
+        servers = [server for name in self.targets for server in cluster.servers_at(name)]
+        for server in servers:
+            server.long_turns.slow_entries[next_index] = self.for_us
+        return bool(servers)
+
+
+@frozen
 class ClientCrash(Fault):
     """A client crashes. After its restart it resends its commands that have idempotency keys."""
 

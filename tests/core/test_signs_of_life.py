@@ -1,0 +1,49 @@
+"""The messages of a long turn claim nothing that the node could not claim between turns."""
+
+from __future__ import annotations
+
+from core_harness import MS, CoreCluster
+
+from distinv.core.sequencer import Sequencer
+from distinv.wire.messages import Heartbeat
+
+
+def test_signs_of_life_of_a_leader_are_its_heartbeats() -> None:
+    node = CoreCluster().elect(1).node
+    signs = node.signs_of_life(node.now)
+    assert [(send.to, type(send.message)) for send in signs] == [(2, Heartbeat), (3, Heartbeat)]
+    assert Sequencer.signs_of_life(node, node.now) == []
+
+
+def test_signs_of_life_acknowledge_only_durable_entries_and_end_with_a_stalled_disk() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.run(100)
+    node = cluster[2].node
+    cluster[2].stalled = True
+    leader.submit(1)
+    cluster.run(100)
+    (send,) = node.signs_of_life(node.now + 9_000 * MS)
+    assert send.to == leader.id
+    assert send.message.verified == node.log.last_index - 1
+    assert send.message.clock_us == node.clock_us + 9_000 * MS
+    cluster.run(1_500)
+    assert node.signs_of_life(node.now) == []
+
+
+def test_signs_of_life_wait_for_a_durable_promise() -> None:
+    cluster = CoreCluster()
+    cluster[2].stalled = True
+    cluster.elect(1)
+    cluster.run(100)
+    node = cluster[2].node
+    assert node.leader == 1
+    assert not node.stalled
+    assert node.signs_of_life(node.now) == []
+
+
+def test_no_signs_of_life_without_a_leader() -> None:
+    node = CoreCluster()[1].node
+    assert node.signs_of_life(node.now) == []
+    node.become_candidate("it is nominated")
+    assert node.signs_of_life(node.now) == []

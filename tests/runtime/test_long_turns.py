@@ -1,0 +1,73 @@
+"""Real drivers and stores, on a clock that jumps whenever SQLite reports work."""
+
+from __future__ import annotations
+
+from collections import Counter
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from distinv import Config, calls
+from distinv._util.work import THIS_THREAD, report_work
+from distinv.inventory.apply import machine
+from distinv.runtime import driver, long_turns
+from distinv.server.engine import Engine
+from distinv.server.signs_of_life import signs_of_life
+from distinv.testing import MemoryCluster
+from distinv.transport.api import Address
+
+
+@pytest.mark.anyio
+async def test_long_turns_send_signs_of_life_and_cause_no_election_on_a_shared_loop(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock = driver.monotonic_us
+    worked_us = 0
+    sent: Counter[int] = Counter()
+
+    def work_slowly() -> None:
+        nonlocal worked_us
+        worked_us += 100_000
+        report_work()
+
+    def counted(engine: Engine, since: int, now: int) -> list[tuple[Address, bytes]]:
+        datagrams = signs_of_life(engine, since, now)
+        sent[engine.self_id] += len(datagrams)
+        return datagrams
+
+    monkeypatch.setattr(driver, "monotonic_us", lambda: clock() + worked_us)
+    monkeypatch.setattr(machine, "report_work", work_slowly)
+    monkeypatch.setattr(long_turns, "signs_of_life", counted)
+    async with MemoryCluster() as cluster, cluster.client() as client:
+        await client.put_item("mug")
+        await cluster.converged()  # An empty table is searched without SQL.
+        term = (await client.cluster()).term
+        await client.execute([calls.put_item(f"item-{number}") for number in range(1_000)])
+        await cluster.converged()
+        assert (await client.cluster()).term == term
+    assert len(sent) == 3
+    assert all(sent.values())
+    assert THIS_THREAD.on_work is None
+
+
+def test_long_turns_send_once_per_heartbeat_and_keep_errors_from_the_store(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    sent_at: list[int] = []
+
+    def send(times: list[int]) -> None:
+        sent_at.extend(times)
+        raise RuntimeError("the transport has a bug")
+
+    monkeypatch.setattr(long_turns, "signs_of_life", lambda engine, since, now: [now])
+    context: Any = SimpleNamespace(
+        plan=SimpleNamespace(config=Config()), engine=None, transport=SimpleNamespace(send=send)
+    )
+    times = range(100_000, 220_000, 10_000)
+    turns = long_turns.LongTurns(context, iter(times).__next__)
+    turns.started_at = times[0]
+    for _ in times:
+        turns.on_work()
+    assert sent_at == [150_000, 200_000]
+    assert isinstance(turns.failure, RuntimeError)
