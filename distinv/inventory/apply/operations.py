@@ -265,8 +265,7 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
 
 
 def _check_no_backorders(tables: Tables, sku: str) -> None:
-    waiting = tables.backorders.units
-    if waiting and any((sku, location.name) in waiting for location in tables.locations()):
+    if sku in tables.backorders.skus:
         raise OperationRejected(Reason.HAS_BACKORDERS, sku)
 
 
@@ -329,7 +328,7 @@ def _delete_location(transaction: Transaction, operation: DeleteLocation) -> Non
         raise OperationRejected(Reason.NO_LOCATION, operation.name)
     if cell.stocked:
         raise OperationRejected(Reason.LOCATION_HAS_STOCK, cell.name)
-    if any(location == cell.name for _, location in transaction.tables.backorders.units):
+    if cell.name in transaction.tables.backorders.locations:
         raise OperationRejected(Reason.HAS_BACKORDERS, cell.name)
     transaction.add_undo(transaction.tables.restore_location, cell)
     transaction.tables.remove_location(cell)

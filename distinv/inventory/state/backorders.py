@@ -7,6 +7,7 @@ that it has touched with their state before the command.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from itertools import accumulate, islice, takewhile
@@ -35,6 +36,10 @@ class Backorders:
             for sku, location, quantity in row.lines:
                 self._queues.setdefault((sku, location), {})[row.id] = quantity
                 self.units[sku, location] = self.units.get((sku, location), 0) + quantity
+        self.skus = Counter(sku for sku, _ in self.units)
+        """The number of levels with waiting units, for each item that has any."""
+        self.locations = Counter(location for _, location in self.units)
+        """The same for each location."""
 
     def touch(self, cell: LevelCell) -> None:
         """Call this before changing a level that has waiting units."""
@@ -46,16 +51,26 @@ class Backorders:
         self.touch(cell)
         self._changed.add(number)
         key = cell.item.sku, cell.location.name
+        if key not in self._queues:
+            self._count_level(cell, 1)
         queue = self._queues.setdefault(key, {})
         cell.waiting = self.units[key] = cell.waiting + quantity - queue.get(number, 0)
         if not cell.waiting:
             del self._queues[key], self.units[key]
+            self._count_level(cell, -1)
         elif not quantity:
             del queue[number]
         else:
             if number not in queue and number < next(reversed(queue), 0):
                 self._unsorted.add(key)
             queue[number] = quantity
+
+    def _count_level(self, cell: LevelCell, change: int) -> None:
+        """Record that a level has gained or lost its queue."""
+        for counter, name in ((self.skus, cell.item.sku), (self.locations, cell.location.name)):
+            counter[name] += change
+            if not counter[name]:
+                del counter[name]
 
     def forget_touched(self) -> None:
         self.touched, self._changed = {}, set()
