@@ -11,7 +11,7 @@ tools/generate_methods.py.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack, cast
 
 import msgspec
 from attrs import evolve
@@ -29,6 +29,7 @@ from distinv.api.builders.reservations import *  # noqa: F403
 from distinv.api.builders.stock import *  # noqa: F403
 from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.corrections import warn_if_not_restocked
+from distinv.api.count_sheets import is_sheet, record_sheet
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
 from distinv.api.unused_times import may_ignore_time, warn_of_unused_times
@@ -111,6 +112,8 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
     if call.sellable_by_default or may_ignore_time(call.operations):
+        if is_sheet(call):
+            return cast(T, await record_sheet(backend, call, timeout))
         value, accepted = await send_observed(backend, with_outcome(call), timeout)
         warn_if_reopened(call, accepted)
         await warn_of_unused_times(backend, call.operations, accepted)

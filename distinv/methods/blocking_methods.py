@@ -989,6 +989,10 @@ class BlockingInventory:
         now. A line that is older than its level's last count or `set_on_hand` is superseded at once.
         Unless `add` is set, recording a SKU again replaces its line.
 
+        If too much has been booked since `occurred_at` for one command, the method sends the lines in
+        parts, each with its own `timeout`. With `add`, that requires an `idempotency_key`. Repeating
+        such a call counts nothing twice. Inside `execute`, the lines are never split.
+
         Args:
             count: The stocktake or its id.
             lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
@@ -998,7 +1002,7 @@ class BlockingInventory:
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
-            The lines that this command recorded, with their expected quantities and variances.
+            The lines that this call recorded, with their expected quantities and variances.
 
         Raises:
             UnknownCount: The stocktake does not exist.
@@ -1006,6 +1010,7 @@ class BlockingInventory:
             AlreadyExists: The stocktake has already been applied or discarded.
             Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
+            OutcomeUnknown: Only some parts may be recorded. The message says how to finish.
         """
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
@@ -1987,7 +1992,7 @@ class BlockingInventory:
 
         Raises:
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
-                the key in flight.
+                the key in flight. Or the key is that of a `record_count` that was sent in parts.
         """
         return run_now(AsyncInventory.resolve(cast(AsyncInventory, self), key, timeout=timeout))
 

@@ -44,6 +44,10 @@ def record_count(
     now. A line that is older than its level's last count or `set_on_hand` is superseded at once.
     Unless `add` is set, recording a SKU again replaces its line.
 
+    If too much has been booked since `occurred_at` for one command, the method sends the lines in
+    parts, each with its own `timeout`. With `add`, that requires an `idempotency_key`. Repeating
+    such a call counts nothing twice. Inside `execute`, the lines are never split.
+
     Args:
         count: The stocktake or its id.
         lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
@@ -53,7 +57,7 @@ def record_count(
         **options: See `CommandOptions`.
 
     Returns:
-        The lines that this command recorded, with their expected quantities and variances.
+        The lines that this call recorded, with their expected quantities and variances.
 
     Raises:
         UnknownCount: The stocktake does not exist.
@@ -61,6 +65,7 @@ def record_count(
         AlreadyExists: The stocktake has already been applied or discarded.
         Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
         TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
+        OutcomeUnknown: Only some parts may be recorded. The message says how to finish.
     """
     kind = commands.AddToCount if flag("add", add) else commands.RecordCount
     return call_of(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from distinv.cli.files.commands import add_reading, run_import
@@ -16,7 +15,7 @@ from distinv.cli.times import exact_time
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
-    from distinv.model import Count, CountLine
+    from distinv.model import Count
 
 _COLUMNS = ("id", "location", "state", "created_at", "reference", "version")
 _LINE_COLUMNS = ("sku", "expected", "counted", "variance", "superseded")
@@ -36,7 +35,7 @@ def add_to(commands: Commands) -> None:
         ("record", "record counted quantities (with --occurred-at if they were counted earlier)"),
         ("add", "add to counted quantities, for a SKU that is on several shelves"),
     ):
-        record = add_command(steps, name, sends("record_count", _show_recorded), text)
+        record = add_command(steps, name, _record, text)
         _add_id(record)
         record.add_argument(
             "lines",
@@ -124,7 +123,12 @@ def _show_opened(options: argparse.Namespace, opened: Count) -> int:
     )
 
 
-def _show_recorded(options: argparse.Namespace, recorded: Sequence[CountLine]) -> int:
+def _record(options: argparse.Namespace) -> int:
+    is_dated_sheet = options.occurred_at is not None and len(options.lines) > 1
+    is_repeatable = options.idempotency_key or not options.add
+    if is_dated_sheet and is_repeatable:  # It may be sent in parts.
+        options.cut_short = "Lines may have been recorded. The same command counts none twice."
+    recorded = call(options, "record_count")
     return show(options, {"count": options.count, "lines": recorded}, _LINE_COLUMNS, recorded)
 
 

@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
+from distinv.api.splitting import send_in_parts
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -127,7 +128,7 @@ _START = Batch(0, ())
 
 
 class BatchImport(Import):
-    """An import whose commands are identified by their place in the file."""
+    """An import whose commands are identified by their place in the file. This is a `Splitter`."""
 
     _has_id_conflict = False
     """Whether an earlier run used the same import id for different rows, which stops this one."""
@@ -357,7 +358,8 @@ class BatchImport(Import):
             except IdempotencyKeyReused as used:
                 if self._backend.is_partitioned:
                     raise  # Reading the earlier command needs a single cluster.
-                await self._follow_earlier_run(batch, rest, used.original_seq)
+                if not await send_in_parts(self, rest, used):
+                    self._reconcile(batch, await self._effects_at(used.original_seq))
                 return
             except (Rejected, NotFound, InvalidRequest) as error:
                 retry = await self._handle_rejection(rest, error)
@@ -374,33 +376,34 @@ class BatchImport(Import):
         """Reorder, split or reduce a rejected batch. Return what to send again under its key."""
         if isinstance(error, InsufficientStock) and self.depends_on_order(batch):
             return batch.increases_first()
-        if parts := await self._split(batch, error):
-            await self._send_parts(parts)
+        if await self._send_split(batch, error):
             return None
         rest = await self._without_rejected(batch, error)
         if not rest.rows or self.is_stopped:
             return None
         return rest
 
-    async def _split(self, batch: Batch, error: DistinvError) -> Sequence[Batch]:
-        """Return the parts in which to retry a rejected batch, or nothing if that cannot help."""
+    async def _send_split(self, batch: Batch, error: DistinvError) -> bool:
+        """Send a rejected batch in parts. Return False instead if that cannot help."""
         if len(batch.rows) <= 1:
-            return ()
+            return False
         reason, _ = reason_of(error)
         # A rejection without a seq applies to the whole command, which may be too large.
         concerns_whole = type(error) is InvalidRequest and error.seq is None
         is_harmless_twice = self.kind.name == "items" or not self._run.has_keys
         if is_harmless_twice:
             is_too_large = isinstance(error, TooManyLines) or reason == Reason.HISTORY_TOO_LONG
-            return batch.halves() if concerns_whole or is_too_large else ()
-        if reason in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK) and self._can_split(batch):
-            await self._record_split(batch)
-            return batch.stable_halves()
+            if not concerns_whole and not is_too_large:
+                return False
+            await self._send_parts(batch.halves())  # These need no mark.
+            return True
+        if await send_in_parts(self, batch, error):
+            return True
         if concerns_whole:
             raise error  # No particular row is at fault, so none may be skipped.
-        return ()
+        return False
 
-    def _can_split(self, batch: Batch) -> bool:
+    def can_split(self, batch: Batch) -> bool:
         """Return whether a batch of counted quantities can be split so that a rerun can follow."""
         if self.kind.name not in ("set", "count"):
             return False
@@ -410,7 +413,7 @@ class BatchImport(Import):
         line_by_level = {key_of(row): row.line for row in batch.rows}
         return len(set(line_by_level.values())) > 1
 
-    async def _record_split(self, batch: Batch) -> None:
+    async def mark_split(self, batch: Batch) -> None:
         """Use the batch's key for a no-op that tells a rerun to send the parts instead."""
         row = batch.rows[0]
         about = Metadata(SPLIT, note=note_of_import(self.import_id))
@@ -419,6 +422,17 @@ class BatchImport(Import):
             # This needs no further right, but shows up in the ledger.
             no_op = Adjust((LineRow(row.sku, 1), LineRow(row.sku, -1)), row.location, about)
         await self._backend.end(await self._begin(batch, no_op))
+
+    async def was_split(self, batch: Batch, used: IdempotencyKeyReused) -> bool:
+        """Return whether an earlier run has used the batch's key for `mark_split`."""
+        if self.kind.name not in ("set", "count"):
+            return False
+        effects = await self._effects_at(used.original_seq)
+        # A row of a stock list can have the same reason as the no-op.
+        return effects[0].about.reason == SPLIT and effects[0].kind != Kind.SET_ON_HAND
+
+    async def send_halves(self, batch: Batch) -> None:
+        await self._send_parts(batch.stable_halves())
 
     async def _send_parts(self, parts: Sequence[Batch]) -> None:
         """Send the parts of a split batch one by one, until a rejected line stops the import."""
@@ -470,19 +484,10 @@ class BatchImport(Import):
 
     # --- reruns ---------------------------------------------------------------------------------
 
-    async def _follow_earlier_run(self, batch: Batch, rest: Batch, seq: int) -> None:
-        """Settle a batch whose key an earlier run has used for another command, at `seq`.
-
-        `rest` is the batch without the rows that this run has rejected.
-        """
+    async def _effects_at(self, seq: int) -> Sequence[Effect]:
+        """Return the effects of the command for which an earlier run has used a key."""
         found = await self._backend.query(query_builders.command_at(seq))
-        effects = effects_of(found.rows[0])
-        # A row of a stock list can have the same reason as the no-op.
-        was_split = effects[0].about.reason == SPLIT and effects[0].kind != Kind.SET_ON_HAND
-        if was_split and self.kind.name in ("set", "count"):
-            await self._send_parts(rest.stable_halves())
-        else:
-            self._reconcile(batch, effects)
+        return effects_of(found.rows[0])
 
     def _reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
         """Tell from an earlier run's effects whether it skipped rows, or imported another file.

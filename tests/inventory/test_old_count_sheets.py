@@ -1,0 +1,129 @@
+"""`record_count` with a sheet that needs more history than one command may read."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import pytest
+from test_import_count_rule import SKUS, Shop, at
+
+from distinv import (
+    IdempotencyKeyReused,
+    Limits,
+    Line,
+    OutcomeUnknown,
+    Rejected,
+    TooManyLines,
+    Unavailable,
+    UnknownItem,
+    calls,
+)
+from distinv.api import count_sheets
+from distinv.inventory.apply import timeline
+
+SHEET = dict.fromkeys(SKUS, 25)
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    """Has sold 10 of each item since the count. One command can compare two lines."""
+    with Shop(tmp_path) as shop:
+        for sku in SKUS * 10:
+            shop.ship({sku: 1})
+        shop.open_count()
+        monkeypatch.setattr(timeline, "BUDGET", 400)
+        yield shop
+
+
+def record(shop, sheet=SHEET, **options):
+    return shop.record_count(1, sheet, occurred_at=at(9), **options)
+
+
+def counted(shop):
+    return {line.sku: line.counted for line in shop.get_count(1).lines}
+
+
+def before_command(shop, monkeypatch, number, action):
+    """Run `action` before the store's command with this number, counted from 1."""
+    send = type(shop._backend).send
+    numbers = count(1)
+
+    async def intercepted(backend, call, timeout):
+        if next(numbers) == number:
+            action()
+        return await send(backend, call, timeout)
+
+    monkeypatch.setattr(type(shop._backend), "send", intercepted)
+
+
+def fail():
+    raise Unavailable
+
+
+def test_sheet_is_split_between_items(shop):
+    lines = record(shop, [Line(sku, shelf) for shelf in (20, 5) for sku in SKUS])
+    assert [(line.sku, line.variance) for line in lines] == [(sku, -5) for sku in SKUS]
+    shop.apply_count(1)
+    assert shop.stock(SKUS) == [15] * 8
+
+
+@pytest.mark.parametrize("budget", [400, timeline.BUDGET])
+@pytest.mark.parametrize("number", [3, 6, 10])
+@pytest.mark.parametrize(("add", "key"), [(False, None), (True, "k" * 128)])
+def test_repetition_finishes_an_interrupted_sheet(shop, monkeypatch, add, key, number, budget):
+    before_command(shop, monkeypatch, number, fail)
+    with pytest.raises(OutcomeUnknown, match="partly recorded") as raised:
+        record(shop, add=add, idempotency_key=key)
+    if key:
+        with pytest.raises(OutcomeUnknown, match="sent in parts"):
+            shop.resolve(raised.value.idempotency_key)
+    else:
+        assert shop.resolve(raised.value.idempotency_key) is None
+    monkeypatch.setattr(timeline, "BUDGET", budget)
+    for _ in range(2):
+        assert len(record(shop, add=add, idempotency_key=key)) == 8
+        assert counted(shop) == SHEET
+
+
+@pytest.mark.parametrize("number", [2, 4, 7])
+@pytest.mark.parametrize(("other_key", "total"), [("k", 25), ("other", 50)])
+def test_concurrent_equal_sheets_count_once_per_key(shop, monkeypatch, number, other_key, total):
+    before_command(
+        shop, monkeypatch, number, lambda: record(shop, add=True, idempotency_key=other_key)
+    )
+    record(shop, add=True, idempotency_key="k")
+    assert counted(shop) == dict.fromkeys(SKUS, total)
+
+
+@pytest.mark.parametrize("first", [{"A": 25}, SHEET | {"H": 1}])
+def test_key_does_not_resume_another_sheet(shop, first):
+    record(shop, first, idempotency_key="k")
+    with pytest.raises(IdempotencyKeyReused):
+        record(shop, idempotency_key="k")
+    assert counted(shop) == first
+
+
+def test_refused_sheets_record_nothing(shop, monkeypatch):
+    with pytest.raises(Rejected, match="Pass an idempotency key") as raised:
+        record(shop, add=True)
+    assert raised.value.reason == "history_too_long"
+    with pytest.raises(Rejected, match="Too much"):
+        shop.execute([calls.record_count(1, SHEET, occurred_at=at(9))])
+    with pytest.raises(UnknownItem):
+        record(shop, SHEET | {"Z": 1})
+    record(shop, {"H": 1})
+    shop.set_on_hand("H", 3, force=True)
+    with pytest.raises(Rejected, match="superseded"):
+        record(shop, add=True, idempotency_key="k")
+    monkeypatch.setattr(count_sheets, "LIMITS", Limits(lines_per_command=7))
+    with pytest.raises(TooManyLines):
+        record(shop)
+    assert counted(shop) == {"H": 1}
+
+
+def test_rejected_part_says_which_lines_are_recorded(shop):
+    for _ in range(40):
+        shop.receive({"D": 1})
+    with pytest.raises(OutcomeUnknown, match=r"first 3 SKUs .* up to 'C'.* Too much"):
+        record(shop)
+    assert list(counted(shop)) == ["A", "B", "C"]
