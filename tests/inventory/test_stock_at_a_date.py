@@ -431,8 +431,8 @@ def test_ledger_does_not_read_all_later_entries_of_a_sku(
         seq = shop.receive([Line("A", 500), Line("A", 500, "north")]).seq
         for _ in range(200):
             shop.ship({"A": 1})
-        record = LedgerReader.record
-        with patch.object(LedgerReader, "record", autospec=True, side_effect=record) as read:
+        row = LedgerReader.row
+        with patch.object(LedgerReader, "row", autospec=True, side_effect=row) as read:
             assert len(shop.ledger(sku="A", until=seq, newest_first=newest_first)) == 2
         assert read.call_count < 70
 

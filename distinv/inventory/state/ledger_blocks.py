@@ -18,6 +18,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import Record, decode_effects
@@ -33,6 +34,8 @@ _INFLATED_BYTES_MAX = 1 << 30
 _CONVERT_ROWS = 512
 _CONVERT_BYTES = 256 << 10
 """Limits on how much of the tail one write converts to blocks (about 4 ms of work)."""
+_READ_COST = 20
+_INFLATED_BYTES_PER_COST = 120
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Row]).decode
@@ -52,26 +55,33 @@ class LedgerReader:
         """The block that `record` read last."""
         self.blocks_read = 0
         """Number of blocks that `record` has decompressed."""
+        self.cost = 0
+        """Cost of all reads so far, as the equivalent number of scanned rows."""
 
     def record(self, seq: int, cache: dict[int, Row] | None = None) -> Record | None:
         """Return the record of the command at `seq`, or None if it is missing or was rejected.
 
         `cache` keeps the rows of all decompressed blocks, for a caller that jumps between them.
         """
+        row = self.row(seq, cache)
+        return None if row is None else _record(row)
+
+    def row(self, seq: int, cache: dict[int, Row] | None = None) -> Row | None:
+        """Like `record`, but without decoding the effects."""
         if cache and seq in cache:
-            return _record(cache[seq])
+            return cache[seq]
         block = self._block
         if not (block and block[0][0] <= seq <= block[-1][0]):
+            self.cost += _READ_COST
             found = self._has_blocks and self._block_with(seq)
             if not found:
-                row = self._database.ledger.get(seq)
-                return None if row is None else _record(row)
-            block = self._block = inflate(*found)
+                return self._database.ledger.get(seq)
+            block = self._block = self._inflate(*found)
             self.blocks_read += 1
             if cache is not None:
                 cache.update({each[0]: each for each in block})
         row = block[bisect_left(block, (seq,))]
-        return _record(row) if row[0] == seq else None
+        return row if row[0] == seq else None
 
     def records(
         self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
@@ -106,10 +116,16 @@ class LedgerReader:
         rows = (
             row
             for block in blocks
-            for row in inflate(*block)[:: -1 if newest_first else 1]
+            for row in self._inflate(*block)[:: -1 if newest_first else 1]
             if first <= row[0] <= last
         )
         return chain(tail, rows) if newest_first else chain(rows, tail)
+
+    def _inflate(self, last_seq: int, block: bytes) -> list[Row]:
+        report_work()
+        rows = inflate(last_seq, block)
+        self.cost += sum([len(body) for _, _, _, body in rows]) // _INFLATED_BYTES_PER_COST
+        return rows
 
     def _blocks(self, first: int, last: int, newest_first: bool) -> Iterator[tuple[int, bytes]]:
         """Yield the blocks of a range. A block is read only when it is needed."""

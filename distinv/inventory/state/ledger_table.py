@@ -18,10 +18,11 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
-from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Record, decode_effects
+from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter, Row
+from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_index import (
     LedgerIndex,
     expiry_cutoff,
@@ -29,6 +30,8 @@ from distinv.inventory.state.ledger_index import (
     sample_text,
     sampled_after,
 )
+from distinv.inventory.state.ledger_lines import LineReader
+from distinv.inventory.state.ledger_walk import Walk
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).
@@ -44,6 +47,9 @@ _EXPIRY = itemgetter(0, 1, 2, 4)
 _BODY = itemgetter(4)
 _SAMPLES_TRIED = 16
 """Number of index entries to try for a level. An entry may belong to a text with the same hash."""
+_SAMPLE_COST = 40
+_INDEX_BYTES_PER_COST = 500
+_WALKS_CACHED_BYTES = 4 << 20
 
 
 def _position_of(line: Line) -> HistoryPosition:
@@ -70,6 +76,10 @@ class LedgerTable:
         self.horizon = state.horizon
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
+        self.lines = LineReader(self.reader)
+        self.walks: SizedCache[tuple[str, ...], Walk] = SizedCache(_WALKS_CACHED_BYTES)
+        """The walks of unfinished listings, by SKU and optional location."""
+        self._sample_lookups = 0
         self._writer = LedgerWriter(database, 0 if after is None else limits.ledger_block_rows)
         self.digest, self.last_row = state.history_digest, state.last_row
         """The fields of the state row, as of the last write."""
@@ -198,18 +208,27 @@ class LedgerTable:
         if self.index is None or end <= seq + 1:
             return 0
         found = self.index.references.oldest_first(sample_text(sku, location), seq + 1, end - 1)
-        for record in filter(None, map(self.reader.record, islice(found, _SAMPLES_TRIED))):
-            for effect in record.effects:
-                if not (moved and effect.kind in NON_MOVING_KINDS) and any(
-                    line.sku == sku and line.location == location for line in effect.lines
-                ):
-                    return record.seq
+        self._sample_lookups += 1
+        for candidate in islice(found, _SAMPLES_TRIED):
+            if self.has_changed(sku, location, candidate, moved=moved):
+                return candidate
         return 0
 
+    def has_changed(self, sku: str, location: str, seq: int, *, moved: bool) -> bool:
+        """Return whether a written command changed a level. With `moved`, only movements count."""
+        excerpt = self.lines.excerpt(seq, sku)
+        if excerpt is None:
+            return False
+        lines = [found for found in excerpt.lines if found.line.location == location]
+        return any(found.is_movement or not moved for found in lines)
+
     @property
-    def index_cost(self) -> int:
-        """Cost of all lookups of references so far, as the equivalent number of scanned rows."""
-        return 0 if self.index is None else self.index.references.bytes_read // 500
+    def read_cost(self) -> int:
+        """A running total of the work of reading, as the equivalent number of scanned rows."""
+        cost = self.reader.cost + self.lines.cost + self._sample_lookups * _SAMPLE_COST
+        if self.index is not None:
+            cost += self.index.references.bytes_read // _INDEX_BYTES_PER_COST
+        return cost
 
     def record(self, seq: int, cache: dict[int, Row] | None = None) -> Record | None:
         """Return the record of the command at `seq`, or None if it is missing, was rejected or is
@@ -280,6 +299,7 @@ class LedgerTable:
         """Delete the written rows up to `end`. `references` are their (reference, seq) pairs."""
         self._writer.remove_until(end[0])
         self.reader = LedgerReader(self._database)  # Its cached block may contain deleted rows.
+        self.lines.on_rows_removed(end[0], self.reader)
         self._database.expiries.delete((), end)
         for row in references:
             self._database.ledger_references.delete(row)

@@ -2,8 +2,8 @@
 
 Each ledger line holds the resulting quantities of its level, and links to the level's previous
 change. A *search* follows these links back to the last line at or before the position. It starts at
-the level's first sample after the position (see `ledger_index.next_sampled`), or else at its latest
-change. A search that runs out of its request's budget is continued by the next request.
+the level's latest change, and skips to its first sample after the position, if there is one (see
+`ledger_index.next_sampled`). A search that runs out of budget is continued by the next request.
 
 Before protocol 3, only stock movements were linked. In that history, a search finds the last
 movement instead of the last change.
@@ -12,6 +12,7 @@ movement instead of the last change.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import Any, TypeAlias
 
 import msgspec
@@ -37,7 +38,7 @@ _Lines: TypeAlias = dict[Key, list[tuple[LineEffect, bool]]]
 
 _LOOKUP_COST = 10
 """Cost of an SQL query or of decoding a row, as the equivalent number of scanned rows."""
-_BLOCK_COST = 40
+_LEVEL_COST = 3
 _BYTES_PER_COST = 1_000
 _PROBED_PER_COST = 10
 """Number of levels that SQLite searches for a location in the time of one scanned row."""
@@ -61,8 +62,11 @@ class Past:
         self._last_seq = last_seq
         self._position = pin.seq, pin.number
         self._resumed = pin.search
-        self._cost = -self._read_cost()
-        self._rows: dict[HistoryPosition, _Lines] = {}
+        self._cost = -self._ledger.read_cost
+        self._commands: dict[tuple[int, str], _Lines] = {}
+        """The lines that have been read, by seq and SKU."""
+        self._expiry_rows: dict[HistoryPosition, _Lines] = {}
+        self._seqs_with_expiries: dict[int, bool] = {}
 
     def level(self, query: PastLevelQuery) -> PastLevels:
         key = query.sku, query.location
@@ -87,7 +91,7 @@ class Past:
         for scanned, row in enumerate(rows):
             if scanned and (len(listed) == listing.limit or room_bytes <= 0 or self._is_spent()):
                 return self._result(listed, done, None, items.values())
-            self._cost += 1
+            self._cost += _LEVEL_COST
             if listing.location in (None, row[1]):
                 found = self._find(row)
                 if isinstance(found, Search):
@@ -158,37 +162,35 @@ class Past:
         resumed = self._resumed
         if resumed is not None and (resumed.sku, resumed.location) == key:
             try:
-                return self._follow(key, resumed.version, resumed.chain)
+                return self._follow(key, resumed.version, resumed.chain, may_skip=False)
             except _BrokenLink:
                 raise InvalidRequest(
                     "`after` must be the `next` cursor of a previous page of this listing."
                 ) from None
-        # Only a movement tells where the chain continues, which older history depends on.
-        self._cost += _LOOKUP_COST
-        if sample := self._ledger.sample_after(*key, seq, version, moved=self._is_unlinked(seq)):
-            version, chain = sample, 0
         try:
-            return self._follow(key, version, chain)
+            return self._follow(key, version, chain, may_skip=True)
         except _BrokenLink as error:
             raise StoreDamaged(f"the ledger is damaged: {error}") from None
 
-    def _is_unlinked(self, seq: int) -> bool:
+    def _skip(self, key: Key, version: int, chain: int) -> tuple[int, int]:
+        """Return the version and chain with which a search continues, at a sample if possible."""
+        seq, _ = self._position
         index = self._ledger.index
-        return index is None or seq <= index.indexed_after
+        # Only a movement tells where the chain continues, which older history depends on.
+        is_unlinked = index is None or seq <= index.indexed_after
+        if sample := self._ledger.sample_after(*key, seq, version, moved=is_unlinked):
+            return sample, 0
+        return version, chain
 
-    def _follow(self, key: Key, version: int, chain: int) -> LevelRow | Search:
+    def _follow(self, key: Key, version: int, chain: int, *, may_skip: bool) -> LevelRow | Search:
         """Search from the level's lines at the seq `version`. For `chain`, see `Search`."""
-        seq, number = self._position
+        seq, _ = self._position
         while version:
             if version < self._salvaged:
                 return self._opening(key, version)
-            if version <= seq:
-                rows = self._rows_with(key, version, number if version == seq else None)
-                if lines := next(rows, None):
-                    line = lines[-1][0]
-                    counts = line.on_hand, line.reserved, line.committed
-                    return LevelRow(*key, *counts, version, line.waiting)
-            lines = self._command(version).get(key) or next(self._expiries(key, version), None)
+            if version <= seq and (level := self._left_by(key, version)):
+                return level
+            lines = self._command(key, version) or next(self._expiries(key, version), None)
             if not lines:
                 return self._opening(key, version)
             chain = next((line.previous for line, moved in lines if moved), chain)
@@ -196,16 +198,33 @@ class Past:
             if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
                 return self._opening(key, version)
             version = previous
+            if may_skip:  # Not before the first link, which is all that most levels need.
+                version, chain = self._skip(key, version, chain)
+                may_skip = False
             if version > seq and self._is_spent():
                 return Search(*key, version, chain)
         return LevelRow(*key, 0, 0, 0, 0)
+
+    def _left_by(self, key: Key, version: int) -> LevelRow | None:
+        """Return the level as the rows of the seq `version` left it, up to the position."""
+        seq, number = self._position
+        rows = self._rows_with(key, version, number if version == seq else None)
+        lines = next(rows, None)
+        if not lines:
+            return None
+        line, _ = lines[-1]
+        return LevelRow(*key, line.on_hand, line.reserved, line.committed, version, line.waiting)
+
+    @cached_property
+    def _balances(self) -> StoredReplay:
+        return StoredReplay(self._tables.database, self._ledger.horizon)
 
     def _opening(self, key: Key, version: int) -> LevelRow:
         """Return the opening balance of a level whose last change has been removed."""
         horizon = self._ledger.horizon
         self._cost += 2 * _LOOKUP_COST
         is_removed = version <= max(horizon.removed[0], self._salvaged)
-        level = StoredReplay(self._tables.database, horizon).levels.get(key) if is_removed else None
+        level = self._balances.levels.get(key) if is_removed else None
         if level is None:
             raise _BrokenLink(f"the lines of {key[0]!r} at {key[1]!r} break off at seq {version}")
         counts = level.on_hand, level.reserved, level.committed
@@ -217,19 +236,26 @@ class Past:
         """Yield the level's lines in each row of a seq up to the number `last`, newest first."""
         if last != 0:
             yield from self._expiries(key, seq, last, reverse=True)
-        if lines := self._command(seq).get(key):
+        if lines := self._command(key, seq):
             yield lines
 
-    def _command(self, seq: int) -> _Lines:
-        self._cost += 1
-        if (seq, 0) not in self._rows:
-            record = self._ledger.reader.record(seq)
-            self._rows[seq, 0] = self._by_level(() if record is None else record.effects)
-        return self._rows[seq, 0]
+    def _command(self, key: Key, seq: int) -> list[tuple[LineEffect, bool]] | None:
+        sku, _ = key
+        self._cost += _LEVEL_COST
+        if (seq, sku) not in self._commands:
+            lines: _Lines = {}
+            if excerpt := self._ledger.lines.excerpt(seq, sku):
+                for found in excerpt.lines:
+                    level = sku, found.line.location
+                    lines.setdefault(level, []).append((found.line, found.is_movement))
+            self._commands[seq, sku] = lines
+        return self._commands[seq, sku].get(key)
 
     def _expiries(
         self, key: Key, seq: int, last: int | None = None, *, reverse: bool = False
     ) -> Iterator[list[tuple[LineEffect, bool]]]:
+        if not self._has_expiries(seq):
+            return
         self._cost += _LOOKUP_COST
         end = (seq,) if last is None else (seq, last)
         rows = self._tables.database.expiries.scan((seq,), end, reverse=reverse)
@@ -237,10 +263,16 @@ class Past:
         for _, number, _, body in rows:
             self._cost += 1 + len(body) // _BYTES_PER_COST
             if encoded in body:
-                if (seq, number) not in self._rows:
-                    self._rows[seq, number] = self._by_level(decode_effects(seq, body))
-                if lines := self._rows[seq, number].get(key):
+                if (seq, number) not in self._expiry_rows:
+                    self._expiry_rows[seq, number] = self._by_level(decode_effects(seq, body))
+                if lines := self._expiry_rows[seq, number].get(key):
                     yield lines
+
+    def _has_expiries(self, seq: int) -> bool:
+        if seq not in self._seqs_with_expiries:
+            self._cost += _LOOKUP_COST
+            self._seqs_with_expiries[seq] = any(self._tables.database.expiries.scan((seq,), (seq,)))
+        return self._seqs_with_expiries[seq]
 
     def _by_level(self, effects: Iterable[Effect]) -> _Lines:
         self._cost += _LOOKUP_COST
@@ -252,11 +284,8 @@ class Past:
                 lines.setdefault((line.sku, line.location), []).append((line, moved))
         return lines
 
-    def _read_cost(self) -> int:
-        return self._ledger.reader.blocks_read * _BLOCK_COST + self._ledger.index_cost
-
     def _is_spent(self) -> bool:
-        return self._cost + self._read_cost() >= self._limits.page_scan_rows
+        return self._cost + self._ledger.read_cost >= self._limits.page_scan_rows
 
 
 class _BrokenLink(Exception):

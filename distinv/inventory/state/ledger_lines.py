@@ -1,0 +1,220 @@
+"""Reading one SKU's lines of a command, without decoding those of the other SKUs.
+
+A delivery is one ledger row with thousands of lines, and a listing visits it for each of them. The
+lines of a large row are therefore sorted by SKU, and divided into *sections*, which are cached. A
+listing proceeds by SKU, so it needs only one section of each row at a time. Within a section, the
+lines stay encoded in small *groups*, which take a fraction of the memory of decoded lines.
+
+Rows enter the cache through checked reads, and never change, so the cache affects only costs. A
+cost is the equivalent number of scanned rows, each of which takes about a microsecond.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from itertools import count, pairwise, repeat
+from operator import itemgetter
+from typing import TypeAlias
+
+import msgspec
+
+from distinv.errors import StoreDamaged
+from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.history import KIND_NAMES, NON_MOVING_KINDS, LineEffect
+from distinv.inventory.state.ledger_blocks import LedgerReader, Row
+from distinv.inventory.state.ledger_cache import SizedCache
+
+_SMALL_ROW_BYTES = 600
+"""A row up to this size, about 20 lines, is not worth dividing."""
+_SECTION_LINES = 512
+_GROUP_LINES = 8
+_ROWS_CACHED_BYTES = 6 << 20
+_SECTIONS_CACHED_BYTES = 24 << 20
+_OBJECT_BYTES = 64
+"""Memory that a string in a collection takes apart from its contents."""
+_LOOKUP_COST = 12
+_LINE_COST = 2
+_SORTED_BYTES_PER_COST = 40
+
+
+class SkuLine(msgspec.Struct, array_like=True, gc=False):
+    """A line, with its place in its command."""
+
+    line: LineEffect
+    kind: int
+    effect: int
+    """Index of the line's effect."""
+    number: int
+    """Index of a movement among all `ledger_rows` of the command. Cursors contain it."""
+
+    @property
+    def is_movement(self) -> bool:
+        return self.kind not in NON_MOVING_KINDS
+
+
+class Excerpt(msgspec.Struct, gc=False):
+    """The part of a command that concerns one SKU."""
+
+    seq: int
+    time_us: int
+    actor: str
+    lines: list[SkuLine]
+    metadata: dict[int, bytes]
+    """The encoded metadata of these lines, by effect."""
+
+    def about(self, line: SkuLine) -> Metadata:
+        try:
+            return _decode_metadata(self.metadata[line.effect])
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise _damaged(self.seq, error) from error
+
+
+class _EncodedEffect(msgspec.Struct, array_like=True, gc=False):
+    """The leading fields of an `Effect`."""
+
+    kind: int
+    about: msgspec.Raw
+    lines: list[msgspec.Raw]
+
+
+class _LineStart(msgspec.Struct, array_like=True, gc=False):
+    """The leading field of a `LineEffect`."""
+
+    sku: str
+
+
+class _Section(msgspec.Struct, gc=False):
+    time_us: int
+    actor: str
+    starts: list[str]
+    """The SKUs at which the second and later groups start."""
+    groups: list[bytes]
+    metadata: dict[int, bytes]
+
+    def excerpt(self, seq: int, sku: str) -> Excerpt:
+        group = _decode_group(self.groups[bisect_right(self.starts, sku)])
+        lines = [found for found in group if found.line.sku == sku]
+        return Excerpt(seq, self.time_us, self.actor, lines, self.metadata)
+
+    @property
+    def size_bytes(self) -> int:
+        parts: list[str | bytes] = [*self.starts, *self.groups, *self.metadata.values()]
+        return sum(map(len, parts)) + _OBJECT_BYTES * len(parts)
+
+
+_EncodedLine: TypeAlias = tuple[msgspec.Raw, int, int, int]
+"""The fields of a `SkuLine`."""
+
+_EFFECT = itemgetter(2)
+_encode = msgspec.msgpack.Encoder().encode
+_decode_effects = msgspec.msgpack.Decoder(list[_EncodedEffect]).decode
+_decode_starts = msgspec.msgpack.Decoder(list[_LineStart]).decode
+_decode_group = msgspec.msgpack.Decoder(list[SkuLine]).decode
+_decode_metadata = msgspec.msgpack.Decoder(Metadata).decode
+
+
+class LineReader:
+    """Reader of excerpts from the written command rows."""
+
+    def __init__(self, reader: LedgerReader) -> None:
+        self._reader = reader
+        self._removed_to = 0
+        self._rows: SizedCache[int, _Section | list[str]] = SizedCache(_ROWS_CACHED_BYTES)
+        """A small row's only section, or the SKUs at which a large row's later sections start."""
+        self._sections: SizedCache[tuple[int, int], _Section] = SizedCache(_SECTIONS_CACHED_BYTES)
+        self.cost = 0
+        """Cost of all excerpts so far, apart from reading their rows."""
+
+    def on_rows_removed(self, last_seq: int, reader: LedgerReader) -> None:
+        """Continue with a new reader. Clearing the cache would slow listings during archiving."""
+        self._removed_to = last_seq
+        self._reader = reader
+
+    def excerpt(self, seq: int, sku: str) -> Excerpt | None:
+        """Return a SKU's lines at `seq`, or None if that command is missing or was rejected."""
+        self.cost += _LOOKUP_COST
+        if seq <= self._removed_to:
+            return None
+        try:
+            section = self._cached(seq, sku) or self._read(seq, sku)
+            if section is None:
+                return None
+            excerpt = section.excerpt(seq, sku)
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise _damaged(seq, error) from error
+        self.cost += _LINE_COST * len(excerpt.lines)
+        return excerpt
+
+    def _cached(self, seq: int, sku: str) -> _Section | None:
+        known = self._rows.get(seq)
+        if isinstance(known, list):
+            return self._sections.get((seq, bisect_right(known, sku)))
+        return known
+
+    def _read(self, seq: int, sku: str) -> _Section | None:
+        row = self._reader.row(seq)
+        if row is None:
+            return None
+        _, time_us, actor, body = row
+        self.cost += len(body) // _SORTED_BYTES_PER_COST
+        effects = _decode_effects(body)
+        if len(body) > _SMALL_ROW_BYTES:
+            return self._divide(row, effects, sku)
+        lines = _numbered(effects)
+        section = _Section(time_us, actor, [], [_encode(lines)], _metadata_of(lines, effects))
+        self._rows.put(seq, section, _SMALL_ROW_BYTES)
+        return section
+
+    def _divide(self, row: Row, effects: list[_EncodedEffect], sku: str) -> _Section:
+        """Divide a large row. Build and cache only the section in which the SKU belongs."""
+        seq, time_us, actor, _ = row
+        skus, lines = _sorted_by_sku(_numbered(effects))
+        starts, sections = _split(skus, _SECTION_LINES)
+        self._rows.put(seq, starts, sum(map(len, starts)) + _OBJECT_BYTES * len(starts))
+
+        number = bisect_right(starts, sku)
+        lines = lines[sections[number]]
+        group_starts, groups = _split(skus[sections[number]], _GROUP_LINES)
+        encoded = [_encode(lines[group]) for group in groups]
+        section = _Section(time_us, actor, group_starts, encoded, _metadata_of(lines, effects))
+        self._sections.put((seq, number), section, section.size_bytes)
+        return section
+
+
+def _numbered(effects: list[_EncodedEffect]) -> list[_EncodedLine]:
+    lines: list[_EncodedLine] = []
+    movements = 0
+    for index, effect in enumerate(effects):
+        if effect.kind not in KIND_NAMES:
+            raise ValueError(f"it has unknown kind {effect.kind}")
+        lines += zip(effect.lines, repeat(effect.kind), repeat(index), count(movements))
+        if effect.kind not in NON_MOVING_KINDS:
+            movements += len(effect.lines)
+    return lines
+
+
+def _sorted_by_sku(lines: list[_EncodedLine]) -> tuple[list[str], list[_EncodedLine]]:
+    """Return the SKU of each line, and the lines. Those of one SKU keep their order."""
+    encoded = _encode([line for line, _, _, _ in lines])
+    skus = [start.sku for start in _decode_starts(encoded)]
+    order = sorted(range(len(skus)), key=skus.__getitem__)
+    return [skus[index] for index in order], [lines[index] for index in order]
+
+
+def _split(skus: list[str], size: int) -> tuple[list[str], list[slice]]:
+    """Divide sorted SKUs into parts of about `size`, without separating equal ones.
+
+    Return the SKUs at which the second and later parts start, and all parts.
+    """
+    starts = skus[size::size]
+    offsets = [bisect_left(skus, sku) for sku in starts]
+    return starts, [slice(*bounds) for bounds in pairwise([0, *offsets, len(skus)])]
+
+
+def _metadata_of(lines: list[_EncodedLine], effects: list[_EncodedEffect]) -> dict[int, bytes]:
+    # A `Raw` would keep the whole row in memory.
+    return {index: bytes(effects[index].about) for index in dict.fromkeys(map(_EFFECT, lines))}
+
+
+def _damaged(seq: int, error: Exception) -> StoreDamaged:
+    return StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}")
