@@ -1,4 +1,4 @@
-"""Run blocking work in threads, so that the server loop keeps turning.
+"""Run blocking work in threads, and long queries in slices, so that the server loop keeps turning.
 
 A *job* is work that uses the store's file or the data directory. Neither may be replaced while a
 job is scheduled or running, so jobs are counted.
@@ -7,15 +7,23 @@ job is scheduled or running, so jobs are counted.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
+from contextlib import closing
+from typing import Any, TypeVar
 
 import anyio
+import anyio.lowlevel
 import anyio.to_thread
 
+from distinv._util.clock import monotonic_us
+from distinv._util.steps import Steps
 from distinv.config import SECOND
+from distinv.server.background_jobs import BackgroundJob
 from distinv.server.engine import Engine
 
 T = TypeVar("T")
+
+SLICE_MIN_US = 4_000
+SLICE_MAX_US = 15_000
 
 
 class Workers:
@@ -27,12 +35,37 @@ class Workers:
         self._poll_s = poll_us / SECOND
         self.jobs = 0
         """Number of scheduled or running jobs."""
+        self._slicing = anyio.Lock()
+        """Makes jobs take turns, so that several delay a sale no longer than one does."""
 
     async def run(self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """Run blocking work. With `abandon`, a cancellation does not wait for it to finish."""
         if self._inline:
             return work()
         return await anyio.to_thread.run_sync(work, abandon_on_cancel=abandon)
+
+    async def complete(self, job: BackgroundJob) -> Any:
+        """Do the work of one of the engine's jobs, and return its result."""
+        if job.steps is None:
+            return await self.run(job.run, abandon=True)
+        with closing(job.steps):
+            while await self._run_slice(job.steps):
+                pass
+        return job.run()
+
+    async def _run_slice(self, steps: Steps[None]) -> bool:
+        """Let waiting work go first, then do some steps. Return whether more are left.
+
+        Within its bounds, a slice lasts as long as that other work did. It is thus short on a quiet
+        server, and a job still gets its share of a busy one. A thread would get no such share: it
+        has to win the interpreter's lock again for every row that it reads.
+        """
+        async with self._slicing:
+            paused_at = monotonic_us()
+            await anyio.lowlevel.checkpoint()
+            now = monotonic_us()
+            until = now + max(SLICE_MIN_US, min(now - paused_at, SLICE_MAX_US))
+            return any(monotonic_us() >= until for _ in steps)
 
     async def run_as_job(self, work: Callable[[], T]) -> T:
         """Run blocking work during which the data directory must stay as it is."""

@@ -1,4 +1,4 @@
-"""Work that is too slow for one turn and therefore runs in a worker thread.
+"""Work that is too slow for one turn and therefore runs in a thread, or in steps between turns.
 
 A running job never touches the engine. Only one job of each kind runs at a time. Requests that
 arrive in the meantime share the next run, which sees everything applied before it started.
@@ -7,14 +7,19 @@ arrive in the meantime share the next run, which sees everything applied before 
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 from typing import Any, TypeAlias
 
 from attrs import frozen
 
+from distinv._util.steps import Steps, Stepwise
 from distinv.errors import StoreDamaged
 
 ResultCallback: TypeAlias = Callable[[Any, int], None]
 """Callback that receives the result and the time in microseconds, between turns."""
+
+RUNNING_MAX = 4
+"""Queries that run at a time. Each has a connection to the store, with its own cache."""
 
 
 @frozen
@@ -29,6 +34,8 @@ class BackgroundJob:
     """Whether the server must stop if this job fails. Such a failure means that the store cannot be
     trusted.
     """
+    steps: Steps[None] | None = None
+    """If set, the job needs no thread: iterate over these between turns, and then call `run`."""
 
 
 def prepared(prepare: Callable[..., Callable[[], Any]], *arguments: Any) -> Callable[[], Any]:
@@ -59,7 +66,8 @@ class BackgroundJobs:
 
     def take(self, start: Callable[[bytes], Callable[[], Any]]) -> list[BackgroundJob]:
         """Return the jobs to start now. `start(kind)` builds the function that a job runs."""
-        kinds = [kind for kind in self.waiting if kind not in self._running]
+        ready = (kind for kind in self.waiting if kind not in self._running)
+        kinds = list(islice(ready, RUNNING_MAX - len(self._running)))
         return [self._begin(kind, prepared(start, kind)) for kind in kinds]
 
     def _begin(self, kind: bytes, work: Callable[[], Any]) -> BackgroundJob:
@@ -77,4 +85,5 @@ class BackgroundJobs:
         def fail() -> None:
             end()
 
-        return BackgroundJob(work, finish, fail)
+        steps = work.steps if isinstance(work, Stepwise) else None
+        return BackgroundJob(work, finish, fail, steps=steps)

@@ -117,11 +117,8 @@ class Ledger:
         found = [id for id, each in self.sessions.items() if each.nonce == nonce]
         return found[0] if found else None
 
-    def query(self, data: bytes) -> bytes:
+    def query(self, data: bytes, *, may_defer: bool) -> bytes:
         return data + b" at %d" % self.position.index
-
-    def is_slow_query(self, data: bytes) -> bool:
-        return False
 
 
 @define

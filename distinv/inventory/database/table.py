@@ -109,6 +109,11 @@ class Table:
         stored = self._seek(key)
         return self.checked(stored) if stored and stored[: self._key_size] == key else None
 
+    def first_from(self, key: Key) -> Row | None:
+        """Return the row of a whole key, or else the next row, if any."""
+        stored = self._seek(key)
+        return None if stored is None else self.checked(stored)
+
     def get_many(self, keys: Sequence[Any]) -> dict[Any, Row]:
         """Return the rows that exist, by key. The key must have a single column."""
         found = {}

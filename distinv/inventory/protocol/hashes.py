@@ -27,13 +27,28 @@ def digest_of(stock: Iterable[tuple[str, int]]) -> str:
     The digest is the first 16 hex digits of the SHA-256 of the list of `[sku, on_hand]`, formatted
     as by `json.dumps`. Quantities are summed over all locations.
     """
-    digest, separator = sha256(b"["), ""
-    rows = iter(stock)
-    while chunk := [f"[{quote(sku)}, {on_hand}]" for sku, on_hand in islice(rows, _CHUNK_ROWS)]:
-        digest.update(f"{separator}{', '.join(chunk)}".encode())
-        separator = ", "
-    digest.update(b"]")
-    return digest.hexdigest()[:16]
+    hashed = StockHash()
+    hashed.add(stock)
+    return hashed.digest()
+
+
+class StockHash:
+    """Computes `digest_of` from consecutive parts of the stock."""
+
+    def __init__(self) -> None:
+        self._hash = sha256(b"[")
+        self._separator = ""
+
+    def add(self, stock: Iterable[tuple[str, int]]) -> None:
+        rows = iter(stock)
+        while chunk := [f"[{quote(sku)}, {units}]" for sku, units in islice(rows, _CHUNK_ROWS)]:
+            self._hash.update(f"{self._separator}{', '.join(chunk)}".encode())
+            self._separator = ", "
+
+    def digest(self) -> str:
+        closed = self._hash.copy()
+        closed.update(b"]")
+        return closed.hexdigest()[:16]
 
 
 def payload_hash(command: Command) -> bytes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice, takewhile
+from itertools import islice
 from typing import Any
 
 import msgspec
@@ -16,17 +16,14 @@ from distinv.errors import (
     StoreDamaged,
     lost_seq,
 )
-from distinv.inventory.database.table import Row, Table
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.declarations import QUERIES, require_all
 from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import replayed_outcome
 from distinv.inventory.protocol.outcomes import (
     ItemRow,
-    LevelRow,
     ReservationRow,
     State,
-    ThresholdRow,
     Trimmed,
     decode_recorded,
     encode_within,
@@ -81,6 +78,14 @@ from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
+from distinv.inventory.state.listing import (
+    LevelPager,
+    Pager,
+    ReservationPager,
+    ThresholdPager,
+    View,
+    rows_by_sku,
+)
 from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
@@ -108,6 +113,25 @@ class Reader:
             return _HANDLERS[type(query)](self, query)
         except (NotFound, InvalidRequest) as error:
             return Failure(self.seq, error.code, str(error), *reason_of(error))
+
+    def pager(self, query: Query) -> Pager | None:
+        """Return a pager that gives the result of `run` in steps, if the query has one."""
+        match query:
+            case LevelListQuery():
+                if query.location is None or self._tables.find_location(query.location):
+                    return LevelPager(query, self._limits)
+            case LowStockQuery():
+                return ThresholdPager(query)
+            case ReservationsQuery(id=None, reference=None):
+                if query.state is None or query.state >= State.FULFILLED:
+                    return ReservationPager(query, self._limits, self._tables.reservations.rows)
+        return None
+
+    def view(self) -> View:
+        """Return the current state for a pager. It is valid until the next entry is applied."""
+        tables = self._tables
+        tables.write()
+        return View(self.seq, tables.database, tables.backorders.units, tables.find_location)
 
     def resolve(self, query: ResolveQuery) -> Resolved:
         """Return the status of the command that a key identifies; see `KeyStatus`."""
@@ -183,7 +207,7 @@ class Reader:
 
     def items(self, query: ItemListQuery) -> Items:
         self._tables.write()
-        rows = _listed(self._tables.database.items, query.prefix, query.after)
+        rows = rows_by_sku(self._tables.database.items, query.prefix, query.after)
         listed, more = _take_page(map(item_row, rows), query.limit, self._limits.page_bytes)
         return Items(self.seq, listed, listed[-1].sku if more else None)
 
@@ -197,39 +221,21 @@ class Reader:
 
     def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
-        tables, location, below = self._tables, query.location, query.below
-        tables.write()
-        if location is not None:
-            tables.location(location)
-        most = self._limits.page_scan_rows
-        if location is None and below is None:
-            most = min(most, query.limit + 1)
-        listed: list[LevelRow] = []
-        room_bytes, waiting = self._limits.page_bytes, tables.backorders.units
-        for scanned, row in enumerate(
-            _listed(tables.database.levels, query.prefix, query.after), 1
-        ):
-            if (
-                location in (None, row[1])
-                and (below is None or tables.available_in(row) < below)
-                # Only an empty level can belong to a deleted item or location.
-                and (row[2] or (tables.find_location(row[1]) and tables.database.items.get(row[0])))
-            ):
-                if len(listed) == query.limit or (listed and room_bytes <= 0):
-                    return Levels(self.seq, tuple(listed), (listed[-1].sku, listed[-1].location))
-                fields: Row = (*row[:6], waiting.get(row[:2], 0))
-                listed.append(LevelRow(*fields))
-                room_bytes -= 4 * (len(row[0]) + len(row[1])) + 50
-            if scanned == most:
-                return Levels(self.seq, tuple(listed), row[:2])
-        return Levels(self.seq, tuple(listed))
+        view = self.view()
+        if query.location is not None:
+            self._tables.location(query.location)
+        pager = LevelPager(query, self._limits)
+        page = None
+        while page is None:
+            page = pager.step(view)
+        return page
 
     def past_level(self, query: PastLevelQuery) -> PastLevels:
         return self._past(query).level(query)
 
     def past_level_list(self, query: PastLevelListQuery) -> PastLevels:
         past = self._past(query)
-        rows = _listed(self._tables.database.levels, query.listing.prefix, query.listing.after)
+        rows = rows_by_sku(self._tables.database.levels, query.listing.prefix, query.listing.after)
         return past.page(query, rows)
 
     def _past(self, query: PastLevelQuery | PastLevelListQuery) -> Past:
@@ -268,19 +274,14 @@ class Reader:
                 raise error_of(*rows.missing(query.id))
             return Reservations(self.seq, (row,))
         self._tables.write()
-        listed: list[ReservationRow] = []
-        bytes_left = self._limits.page_bytes
-        for scanned, row in enumerate(self._candidate_reservations(query), 1):
-            skus = [sku for sku, _, _ in (*row.lines, *row.fulfilled)]
-            if _matches(query, row, skus) and not rows.horizon.covers(row):
-                listed.append(row)
-                bytes_left -= 100 + sum(4 * len(sku) + 20 for sku in skus)  # This is an estimate.
-            is_full = len(listed) == query.limit or bytes_left <= 0
-            if is_full or scanned == self._limits.page_scan_rows:
-                return Reservations(self.seq, tuple(listed), row.id)
-        return Reservations(self.seq, tuple(listed))
+        pager = ReservationPager(query, self._limits, rows)
+        candidates = self._candidate_reservations(query)
+        page = None
+        while page is None:
+            page = pager.take(candidates, self.seq)
+        return page
 
-    def _candidate_reservations(self, query: ReservationsQuery) -> Iterable[ReservationRow]:
+    def _candidate_reservations(self, query: ReservationsQuery) -> Iterator[ReservationRow]:
         """Return the reservations that may match, in the query's order, from the best source."""
         rows = self._tables.reservations.rows
         if query.reference is not None:
@@ -372,22 +373,12 @@ class Reader:
         return LatestCounts(self.seq, tuple(latest.values()))
 
     def low_stock(self, query: LowStockQuery) -> LowStocks:
-        self._tables.write()
-        database, low_only = self._tables.database, not isinstance(query, ReorderPointsQuery)
-        found = _listed(database.thresholds, query.prefix, query.after)
-        if low_only and database.summaries is not None:
-            low = _listed(database.low_items, query.prefix, query.after)
-            found = filter(None, (database.thresholds.get(sku) for (sku,) in low))
-        rows = list(islice((row[:2] for row in found if row[2] or not low_only), query.limit + 1))
-        listed = rows[: query.limit]
-        return LowStocks(
-            self.seq,
-            tuple(
-                ThresholdRow(sku, point, min(self._tables.sellable(sku), COUNT_MAX))
-                for sku, point in listed
-            ),
-            listed[-1][0] if len(rows) > query.limit else None,
-        )
+        view = self.view()
+        pager = ThresholdPager(query)
+        page = None
+        while page is None:
+            page = pager.step(view)
+        return page
 
     def history(self, query: HistoryQuery) -> History:
         """Return a page of history. Unlike other queries, this one never triggers a database write.
@@ -438,6 +429,9 @@ class Reader:
         return DigestValue(self.seq, stock_digest(self._tables.database))
 
 
+PAGED = frozenset({LevelListQuery, LowStockQuery, ReorderPointsQuery, ReservationsQuery})
+"""The types of the queries that may have a `Reader.pager`."""
+
 _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     LevelsQuery: Reader.levels,
     ItemQuery: Reader.item,
@@ -485,19 +479,3 @@ def _take_page(
 def _item_bytes(row: ItemRow) -> int:
     values = sum(len(name) + len(str(value)) for name, value in row.attributes.items())
     return 4 * (len(row.sku) + len(row.name) + values + sum(map(len, row.barcodes))) + 50
-
-
-def _listed(table: Table, prefix: str, after: str | tuple[str, str] | None) -> Iterator[Row]:
-    """Iterate over the rows whose SKUs start with `prefix`, and whose keys follow `after`."""
-    cursor = (after,) if isinstance(after, str) else after or ()
-    rows = table.after(cursor) if cursor >= (prefix,) else table.scan((prefix,))
-    return takewhile(lambda row: row[0].startswith(prefix), rows) if prefix else rows
-
-
-def _matches(query: ReservationsQuery, row: ReservationRow, skus: list[str]) -> bool:
-    """Return whether a reservation with these SKUs passes all the filters that a query sets."""
-    if query.sku is not None and query.sku not in skus:
-        return False
-    if query.state is not None and query.state != row.state:
-        return False
-    return query.reference is None or query.reference == row.reference

@@ -56,6 +56,8 @@ class ClientReads:
         self.unsubmitted: list[int] = []
         """Ids of reads that have not been passed to the core yet."""
         self.is_withdrawn = False
+        self._withdrawals = 0
+        """Number of times that `is_withdrawn` has been set or cleared."""
         self.has_intact_peer = False
         """Whether another server may be able to answer a query that needs damaged rows."""
 
@@ -76,6 +78,7 @@ class ClientReads:
     def withdraw(self, withdrawn: bool) -> None:
         """Stop or resume answering. Waiting clients are sent to another server."""
         self.is_withdrawn = withdrawn
+        self._withdrawals += 1
         for read in (*self.linearizable.values(), *self.behind):
             self._fail(read.client, read.query, "no_leader")
         self.linearizable, self.behind = {}, []
@@ -141,12 +144,14 @@ class ClientReads:
                 continue
             encoded = query.query
             if encoded not in answers:
-                answers[encoded] = self._run(encoded)
+                result = self._run(encoded, may_defer=False)
+                assert result is not None
+                answers[encoded] = result
             self._reply(client, query, answers[encoded])
 
-    def _run(self, query: bytes) -> bytes | StoreDamaged:
+    def _run(self, query: bytes, *, may_defer: bool) -> bytes | StoreDamaged | None:
         try:
-            return self._context.machine.query(query)
+            return self._context.machine.query(query, may_defer=may_defer)
         except StoreDamaged as damage:
             return damage
 
@@ -209,16 +214,21 @@ class ClientReads:
         if read.query.min_seq > self._context.machine.seq:
             self._fail_lost(read.client, read.query)
             return
-        if self._context.machine.is_slow_query(read.query.query):
+        result = self._run(read.query.query, may_defer=True)
+        if result is None:
             self._answer_later(read)
-            return
-        self._reply(read.client, read.query, self._run(read.query.query))
+        else:
+            self._reply(read.client, read.query, result)
 
     def _answer_later(self, read: _Read) -> None:
         client = read.client
+        withdrawals = self._withdrawals
 
         def answer(result: bytes | StorageError, now: int) -> None:
-            if not self._denies(client, read.query, read.claims):
+            if self._withdrawals != withdrawals:
+                # The job may have read a faulty store, or a new one that had yet to catch up.
+                self._fail(client, read.query, "no_leader")
+            elif not self._denies(client, read.query, read.claims):
                 self._reply(client, read.query, result)
 
         if not self._jobs.request(read.query.query, answer):

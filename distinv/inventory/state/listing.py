@@ -1,0 +1,271 @@
+"""Pages that may have to read many more rows than they return, and are therefore built in steps.
+
+A pager keeps only plain values between two steps. It can thus begin on the store's own connection,
+and continue on another one that shows the same state (`database/frozen.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from functools import cache
+from itertools import takewhile
+from typing import Protocol
+
+import msgspec
+
+from distinv.config import Limits
+from distinv.inventory.database.contents import Database
+from distinv.inventory.database.table import Key, Row, Table
+from distinv.inventory.protocol.outcomes import LevelRow, ReservationRow, ThresholdRow
+from distinv.inventory.protocol.queries import (
+    LevelListQuery,
+    Levels,
+    LowStockQuery,
+    LowStocks,
+    QueryResult,
+    ReorderPointsQuery,
+    Reservations,
+    ReservationsQuery,
+)
+from distinv.inventory.state.cells import COUNT_MAX, LocationCell
+from distinv.inventory.state.numbered import NumberedTable
+
+STEP_ROWS = 510
+"""Rows per step, which take 2 to 5 ms. Two steps fill the largest page that has no filter."""
+_BULK_FROM = 500
+"""The page size from which a bulk scan saves more than it wastes by reading ahead."""
+_MANY_LEVELS = 8
+"""The number of levels of one item from which two lookups are cheaper than a scan."""
+_LOOKUPS = 128
+"""Lookups after which a scan is tried again, because later items may have fewer levels."""
+
+
+class View(msgspec.Struct):
+    """The state that a pager reads. All changes up to `seq` must be written to the database."""
+
+    seq: int
+    database: Database
+    waiting: Mapping[Key, int]
+    """The units for which backorders wait, by SKU and location."""
+    find_location: Callable[[str], LocationCell | None]
+
+    def frozen(self, database: Database) -> View:
+        """Return a view that later commands do not change, on a connection with the same state."""
+
+        @cache
+        def find_location(name: str) -> LocationCell | None:
+            row = database.locations.get(name)
+            return None if row is None else LocationCell(*row)
+
+        return View(self.seq, database, dict(self.waiting), find_location)
+
+    def available(self, level: Row) -> int:
+        sku, location, on_hand, reserved, committed, _, _ = level
+        surplus: int = on_hand - reserved - committed - self.waiting.get((sku, location), 0)
+        return max(0, surplus)
+
+
+class Pager(Protocol):
+    def step(self, view: View) -> QueryResult | None:
+        """Read about `STEP_ROWS` more rows, and return the page if it is complete."""
+        ...
+
+
+class LevelPager:
+    """Builds a page of levels. It may be short, as at most `Limits.page_scan_rows` are read."""
+
+    def __init__(self, query: LevelListQuery, limits: Limits) -> None:
+        self._query = query
+        self._after = query.after
+        self._listed: list[LevelRow] = []
+        self._room_bytes = limits.page_bytes
+        self._rows_left = limits.page_scan_rows
+        if query.location is None and query.below is None:
+            self._rows_left = min(self._rows_left, query.limit + 1)
+
+    def step(self, view: View) -> Levels | None:
+        query = self._query
+        listed = self._listed
+        most = min(self._rows_left, STEP_ROWS)
+        for count, row in enumerate(self._candidates(view.database.levels), 1):
+            sku, location, on_hand, reserved, committed, version, _ = row
+            if (
+                query.location in (None, location)
+                and (query.below is None or view.available(row) < query.below)
+                # Only an empty level can belong to a deleted item or location.
+                and (on_hand or _is_in_catalog(view, sku, location))
+            ):
+                if len(listed) == query.limit or (listed and self._room_bytes <= 0):
+                    return Levels(view.seq, tuple(listed), (listed[-1].sku, listed[-1].location))
+                waiting = view.waiting.get((sku, location), 0)
+                level = LevelRow(sku, location, on_hand, reserved, committed, version, waiting)
+                listed.append(level)
+                self._room_bytes -= 4 * (len(sku) + len(location)) + 50
+            if count == most:
+                self._after = (sku, location)
+                self._rows_left -= count
+                return None if self._rows_left else Levels(view.seq, tuple(listed), self._after)
+        return Levels(view.seq, tuple(listed))
+
+    def _candidates(self, levels: Table) -> Iterator[Row]:
+        query = self._query
+        if query.location is not None:
+            rows = _levels_around(levels, query.location, _start_of(query.prefix, self._after))
+            return _while_prefix(rows, query.prefix)
+        has_read_much = self._after != query.after
+        if has_read_much or (query.limit >= _BULK_FROM and not query.prefix):
+            rows = levels.bulk_scan(_start_of(query.prefix, self._after))
+            return _while_prefix(rows, query.prefix)
+        return rows_by_sku(levels, query.prefix, self._after)
+
+
+def _is_in_catalog(view: View, sku: str, location: str) -> bool:
+    return bool(view.find_location(location) and view.database.items.get(sku))
+
+
+def _levels_around(levels: Table, location: str, start: Key) -> Iterator[Row]:
+    """Yield all levels at a location from `start` on, and the others that are read on the way.
+
+    The table is ordered by SKU. Where items have many levels, lookups jump over them, so that an
+    item costs about two rows however many locations there are.
+    """
+    while True:
+        crowded = yield from _until_many_levels(levels.scan(start))
+        if crowded is None:
+            return
+        start = _next_candidate(crowded, location)
+        for _ in range(_LOOKUPS):
+            row = levels.first_from(start)
+            if row is None:
+                return
+            yield row
+            start = _next_candidate(row, location)
+
+
+def _until_many_levels(levels: Iterable[Row]) -> Generator[Row, None, Row | None]:
+    """Yield levels until one item has had many. Return the last one, or None at the end."""
+    sku = None
+    count = 0
+    for row in levels:
+        yield row
+        count = count + 1 if row[0] == sku else 1
+        sku = row[0]
+        if count == _MANY_LEVELS:
+            return row
+    return None
+
+
+def _next_candidate(level: Row, wanted_location: str) -> Key:
+    """Return a key up to which no level after this one can be at the wanted location."""
+    sku, location = level[:2]
+    if location < wanted_location:
+        return sku, wanted_location
+    return _successor(sku), wanted_location
+
+
+def _start_of(prefix: str, after: tuple[str, str] | None) -> Key:
+    """Return the lowest key of a level that has a prefix and follows a cursor."""
+    if after is None:
+        return (prefix,)
+    sku, location = after
+    return max((prefix,), (sku, _successor(location)))
+
+
+def _successor(text: str) -> str:
+    return text + "\0"
+
+
+class ThresholdPager:
+    """Builds a page of reorder points or of low stock, which reads all levels of its items."""
+
+    def __init__(self, query: LowStockQuery) -> None:
+        self._query = query
+        self._after = query.after
+        self._listed: list[ThresholdRow] = []
+
+    def step(self, view: View) -> LowStocks | None:
+        listed = self._listed
+        rows_left = STEP_ROWS
+        for sku, reorder_point, _ in self._thresholds(view.database):
+            if len(listed) == self._query.limit:
+                return LowStocks(view.seq, tuple(listed), self._after)
+            if rows_left <= 0:
+                return None
+            levels = list(view.database.levels.scan((sku,), (sku,)))
+            listed.append(ThresholdRow(sku, reorder_point, _sellable(view, levels)))
+            self._after = sku
+            rows_left -= len(levels) + 2  # The threshold, and the row that ends the scan.
+        return LowStocks(view.seq, tuple(listed), None)
+
+    def _thresholds(self, database: Database) -> Iterator[Row]:
+        rows = rows_by_sku(database.thresholds, self._query.prefix, self._after)
+        if isinstance(self._query, ReorderPointsQuery):
+            return rows
+        if database.summaries is not None:  # Older schemas have no list of the low items.
+            low = rows_by_sku(database.low_items, self._query.prefix, self._after)
+            rows = filter(None, (database.thresholds.get(sku) for (sku,) in low))
+        return ((sku, point, signals) for sku, point, signals in rows if signals)
+
+
+def _sellable(view: View, levels: list[Row]) -> int:
+    total = 0
+    for level in levels:
+        location = view.find_location(level[1])
+        if location is not None and location.sellable:
+            total += view.available(level)
+    return min(total, COUNT_MAX)
+
+
+class ReservationPager:
+    """Builds a page of reservations, which ends after `Limits.page_scan_rows` candidates."""
+
+    def __init__(
+        self, query: ReservationsQuery, limits: Limits, table: NumberedTable[ReservationRow]
+    ) -> None:
+        self._query = query
+        self._decode = table.decoded
+        self._horizon = table.horizon
+        self._after: Key = () if query.after is None else (query.after,)
+        self._listed: list[ReservationRow] = []
+        self._room_bytes = limits.page_bytes
+        self._rows_left = limits.page_scan_rows
+
+    def step(self, view: View) -> Reservations | None:
+        rows = view.database.reservations.after(self._after, reverse=self._query.newest_first)
+        return self.take(map(self._decode, rows), view.seq)
+
+    def take(self, candidates: Iterator[ReservationRow], seq: int) -> Reservations | None:
+        """Do a step with candidates from any source, which must be in the query's order."""
+        listed = self._listed
+        for count, row in enumerate(candidates, 1):
+            skus = [sku for sku, _, _ in (*row.lines, *row.fulfilled)]
+            if self._matches(row, skus) and not self._horizon.covers(row):
+                listed.append(row)
+                self._room_bytes -= 100 + sum(4 * len(sku) + 20 for sku in skus)  # An estimate.
+            is_full = len(listed) == self._query.limit or self._room_bytes <= 0
+            if is_full or count == self._rows_left:
+                return Reservations(seq, tuple(listed), row.id)
+            if count == STEP_ROWS:
+                self._after = (row.id,)
+                self._rows_left -= count
+                return None
+        return Reservations(seq, tuple(listed))
+
+    def _matches(self, row: ReservationRow, skus: list[str]) -> bool:
+        query = self._query
+        if query.sku is not None and query.sku not in skus:
+            return False
+        if query.state is not None and query.state != row.state:
+            return False
+        return query.reference is None or query.reference == row.reference
+
+
+def rows_by_sku(table: Table, prefix: str, after: str | tuple[str, str] | None) -> Iterator[Row]:
+    """Iterate over the rows whose SKUs start with `prefix`, and whose keys follow `after`."""
+    cursor = (after,) if isinstance(after, str) else after or ()
+    rows = table.after(cursor) if cursor >= (prefix,) else table.scan((prefix,))
+    return _while_prefix(rows, prefix)
+
+
+def _while_prefix(rows: Iterator[Row], prefix: str) -> Iterator[Row]:
+    return takewhile(lambda row: row[0].startswith(prefix), rows) if prefix else rows
