@@ -47,15 +47,24 @@ class Path:
         """Whether a large datagram was sent after the last successful probe."""
         self.probes = 0
         """Number of consecutive unanswered probes."""
+        self.has_acknowledged = False
+        """Whether the peer has sent an acknowledgement since the first of these probes.
+
+        A server in a long turn sends heartbeats, but reads no datagram of any size.
+        """
         self._probed_at = 0
         self._probe_at = 0
         self._timing = timing
 
     def probe(self, now: int, seen_at: int) -> bool:
         """Return whether to send a probe now. `seen_at` is the time the peer was last seen."""
-        silent = self.probes >= _PROBES_TO_SHRINK and seen_at <= self._probed_at
-        if silent or now < self._probe_at:
+        if now < self._probe_at:
             return False
+        is_responsive = self.has_acknowledged and seen_at > self._probed_at
+        if self.probes >= _PROBES_TO_SHRINK and not is_responsive:
+            return False
+        if not self.probes:
+            self.has_acknowledged = False
         pause_us = self._timing.link_nak_us << min(self.probes, _PROBES_TO_SHRINK)
         self.probes += 1
         if self.probes >= _PROBES_TO_SHRINK:

@@ -138,6 +138,7 @@ class Peer:
                     receiver.on_announce(chunk, now)
             elif type(chunk) is Ack:
                 sender.on_ack(chunk, now)
+                self.path.has_acknowledged = True
             elif type(chunk) is Unordered:
                 bodies.append(chunk.body)
             elif type(chunk) is RejectStream:

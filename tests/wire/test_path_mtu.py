@@ -105,3 +105,14 @@ def test_large_unordered_message_is_still_sent_after_mtu_fallback() -> None:
     largest_datagram(network, a, b)
     a.send_now(b, bytes(800))
     assert network.run(SECOND, lambda: b.bodies == [bytes(800)])
+
+
+def test_busy_peer_that_only_sends_heartbeats_is_not_mistaken_for_small_mtu() -> None:
+    network = Network(1)
+    a, b = pair(network)
+    network.intercept = lambda source, destination, data: source == b.address
+    a.send(b, LARGE)
+    chat(network, a, b, 5)
+    limit(network, 1_500)
+    chat(network, a, b, 2)
+    assert (largest_datagram(network, a, b), a.notices()) == (1_200, [])
