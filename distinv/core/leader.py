@@ -100,6 +100,11 @@ class Leader:
         self.transfer = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
+        self._clock_round = 0
+        """The first heartbeat round after the last long pause of this process.
+
+        Responses to earlier rounds may have waited so long that their clock readings seem wrong.
+        """
         self._follower_reads: dict[int, tuple[NodeId, int]] = {}
         """Pending `ReadIndex` requests from followers. Maps each read id to the sender and the
         request number.
@@ -272,7 +277,10 @@ class Leader:
             progress.commit = ack.commit
             if self.changes.requests:
                 self.changes.on_commit()
-        node.clocks.observe(source, ack.clock_us, node.now)
+        # The first responses after a pause are read before `discount_pause` is called.
+        was_paused = node.now - self._next_check_at > node.timing.suspect_ceiling_us
+        if ack.round >= self._clock_round and not was_paused:
+            node.clocks.observe(source, ack.clock_us, node.now)
         if ack.round > progress.round:
             progress.round = min(ack.round, self.reads.round)
             self._confirm_reads()
@@ -476,6 +484,8 @@ class Leader:
         """Adjust for a pause of this process, so that the followers do not appear silent."""
         for progress in self._peers.values():
             progress.last_heard = min(progress.last_heard + late_us, self._node.now)
+        if late_us > self._node.timing.suspect_ceiling_us:
+            self._clock_round = self.begin_round()
 
     def on_time(self) -> None:
         node = self._node

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
 from core_harness import MS, CoreCluster
 
+from distinv.core.events import Received, TimeReached
 from distinv.core.sequencer import Sequencer
 from distinv.wire.messages import Heartbeat
 
@@ -47,3 +49,24 @@ def test_no_signs_of_life_without_a_leader() -> None:
     assert node.signs_of_life(node.now) == []
     node.become_candidate("it is nominated")
     assert node.signs_of_life(node.now) == []
+
+
+@pytest.mark.parametrize("runs_timers_first", [False, True])
+def test_leader_ignores_clock_readings_that_waited_during_its_turn(runs_timers_first: bool) -> None:
+    """Old readings made the leader distrust its own clock, and transfer its leadership."""
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.run(100)
+    node = leader.node
+    (waiting,) = cluster[2].node.signs_of_life(cluster.now)
+    cluster.now += 8_000 * MS
+    if runs_timers_first:
+        leader.step(TimeReached())
+    leader.step(Received(cluster[2].id, waiting.message))
+    assert not node.clocks.differing(node.sets)
+
+    cluster[2].skew_us = 4_000 * MS
+    cluster.run(200)
+    cluster[2].skew_us = 8_000 * MS  # Two small steps are not held back as a jump.
+    cluster.run(200)
+    assert list(node.clocks.differing(node.sets)) == [2]
