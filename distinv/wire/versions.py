@@ -55,6 +55,7 @@ class Since:
     ONE_COUNT_RULE = 4  # Back-dated and reversed counts, and an allowance per shipped line.
     REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4
+    LANDMARKS = 5  # The reversal of a count skips the ordinary movements that followed it.
     EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.
     TRUSTED_SIGNALS = 5  # Stock signals are checked only where a command can have changed them.
     OWNED_ITEMS = 5  # A partition creates no item that belongs to another partition.

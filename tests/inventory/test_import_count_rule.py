@@ -120,10 +120,10 @@ def test_only_the_item_whose_history_is_too_long_is_left(shop, monkeypatch):
     rows = SHEET, *[f"{sku},90,count,{NINE}" for sku in SKUS]
     first = shop.load("set", *rows)
     for _ in range(80):
-        shop.receive({"C": 1})
+        shop.receive({"C": 1}, occurred_at=at(8))
     monkeypatch.setattr(timeline, "BUDGET", 600)
     assert [each.sku for each in shop.undo_import(first.import_id).remaining] == ["C"]
-    assert shop.stock("ACH") == [30, 170, 30]
+    assert shop.stock("ACH") == [30, 90, 30]
     report = shop.load("set", *rows, import_id="again", on_error="skip")
     assert (report.applied, [error.line for error in report.errors]) == (7, [4])
 

@@ -13,23 +13,22 @@ A count is *withdrawn* when it is reversed, and *superseded* when something late
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from distinv.inventory.apply.count_search import Search, movements_after
 from distinv.inventory.apply.stocktake_rows import expecting_more, revise_open_lines
-from distinv.inventory.apply.timeline import BookedLine, Booking, Count, Event, Timeline
+from distinv.inventory.apply.timeline import Booking, Count, Event
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import has_kept_unit
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import LastCount, Recount
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state.cells import LevelCell, LevelKey
-
-_UNKNOWN = LastCount(-1, -1, -1)
-"""Stands for a level's last count at a point where the ledger does not say which one it was."""
+from distinv.inventory.state.cells import LevelCell
+from distinv.wire.versions import Since
 
 
 class Change(NamedTuple):
@@ -59,171 +58,21 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     Go back through the level's history to a base figure, and add the movements that it lacks.
     """
     last_before = transaction.tables.last_counts.get(cell.key)
-    search = _Search(Timeline.of(transaction), cell, last_before)
-    search.add(new)
-    while (base := search.base()) is None:
-        search.step_back()
+    may_skip = transaction.protocol >= Since.LANDMARKS
+    search = Search(transaction, cell, last_before, may_skip=may_skip)
+    base = search.run(new)
+    if not search.are_skips_after(base.latest):
+        search = Search(transaction, cell, last_before, may_skip=False)
+        base = search.run(new)
     sku = cell.item.sku
     if search.oldest_seq and not has_kept_unit(transaction.tables, sku, search.oldest_seq):
         raise OperationRejected(Reason.HISTORY_UNCERTAIN, *cell.key)  # The units do not add up.
-    later = _movements_after(base.latest, search.events, cell.key)
-    on_hand = base.on_hand + sum([event.delta for event in later])
+    later = movements_after(base.latest, search.events, cell.key)
+    on_hand = base.on_hand + search.skipped_units + sum([event.delta for event in later])
     has_gone_back = search.seq != cell.chain
     # In this sum, a plain `set_on_hand` and its reversal cancel each other.
     is_overwritten = has_gone_back and sum([event.overwrites for event in later]) > 0
     return Change(new, on_hand - cell.on_hand, last_before, base.last, is_overwritten)
-
-
-class _Base(NamedTuple):
-    """A figure from which a level can be computed by adding the events of a search."""
-
-    on_hand: int
-    latest: Count | None
-    """The latest valid count, if there is one. Movements that it contains must not be added."""
-    last: LastCount | None
-    """The same count, in the form in which it is stored."""
-
-
-class _Search:
-    """A walk back through one level's ledger lines, which collects the events that it passes."""
-
-    def __init__(self, timeline: Timeline, cell: LevelCell, last: LastCount | None) -> None:
-        self._timeline = timeline
-        self._cell = cell
-        self.seq = cell.chain
-        """The search's position: the newest command that it has not passed, or 0 if none."""
-        self._on_hand = cell.on_hand
-        """The ledger's figure at the position."""
-        self._last = last
-        """The level's last count at the position, which may be `_UNKNOWN`."""
-        self._has_passed_count = False
-        self.oldest_seq = 0
-        """The oldest command that has been passed, or 0."""
-        self.events: list[Event] = []
-        self._is_valid: dict[int, bool] = {}
-        """Whether each count that the events mention is valid in the end, by `applied_seq`."""
-        self._latest: Count | None = None
-        """The latest valid count that the events mention."""
-        self._withdrawn: set[Count] = set()
-        """The counts that were in force at the position, and that the events withdraw."""
-        self._undone_overwrites: list[Event] = []
-        """The reversals of plain `set_on_hand`s."""
-
-    def add(self, events: Sequence[Event]) -> None:
-        """Collect the events of one command, which must precede those that were added before."""
-        self.events += events
-        for event in reversed(events):
-            if event.count is not None:
-                self._add_count(event.count, is_withdrawal=event.is_withdrawal)
-            elif event.is_withdrawal:
-                self._undone_overwrites.append(event)
-
-    def _add_count(self, count: Count, *, is_withdrawal: bool) -> None:
-        """Note that an event applies or withdraws a count, and track the latest valid one."""
-        if is_withdrawal:
-            self._withdrawn.add(count)
-        else:
-            self._withdrawn.discard(count)  # The position is now before the count was applied.
-        # The newest mention of a count, which the search meets first, says whether it is valid.
-        is_valid = self._is_valid.setdefault(count.applied_seq, not is_withdrawal)
-        if is_valid and (self._latest is None or count.is_after(self._latest)):
-            self._latest = count
-
-    def base(self) -> _Base | None:
-        """Return the figure at which the search can end, or None if it must go further back."""
-        latest = self._latest
-        if self._last is not _UNKNOWN:
-            last_count = None if self._last is None else Count.of_last(self._last)
-            if self._is_figure_usable(last_count):
-                return _Base(self._on_hand, last_count, self._last)
-        if latest is None:
-            # At the start of the history, a level without a valid count is the sum of its events.
-            return None if self.seq else _Base(self._on_hand, None, None)
-        if self._timeline.is_before(self.seq, latest):  # All later movements have been collected.
-            return _Base(latest.quantity, latest, latest.as_last())
-        return None
-
-    def _is_figure_usable(self, last_count: Count | None) -> bool:
-        """Return whether the ledger's figure at the position rests on the latest valid count.
-
-        `last_count` is the count that the level had at the position.
-        """
-        if last_count is not None and not self._is_valid.get(last_count.applied_seq, True):
-            return False
-        if not self._figure_rests_on(last_count):
-            return False
-        if self._latest is None:
-            return True
-        return last_count is not None and last_count.is_after(self._latest)
-
-    def _figure_rests_on(self, last_count: Count | None) -> bool:
-        """Return whether the figure at the position was really computed from its last count."""
-        self._timeline.charge(len(self._undone_overwrites) + len(self._withdrawn))
-        # A later count that was in force shows that protocol 3 has forgotten the true last count.
-        if last_count is None:
-            return not self._withdrawn
-        if any(count.is_after(last_count) for count in self._withdrawn):
-            return False
-        # A plain `set_on_hand` that was entered first has kept the count from taking effect.
-        overwrites = _movements_after(last_count, self._undone_overwrites, self._cell.key)
-        return all(event.times[0].seq > last_count.applied_seq for event in overwrites)
-
-    def step_back(self) -> None:
-        """Pass a run of ordinary movements if there is one, and otherwise one command."""
-        run = self._timeline.ordinary_movements(self._cell, self.seq, self._latest)
-        if run:
-            self.events += [Event(line.row.delta, line.times) for line in run]
-            self._move_before(run[-1])
-            return
-        key = self._cell.key
-        booking = self._timeline.booking_in_chain(self._cell, self.seq)
-        events = self._timeline.events(booking, key)
-        if any(event.count is not None for event in events):
-            self._last = self._last_before(booking)
-            self._has_passed_count = True
-        self.add(events)
-        self._move_before(booking.lines[key][0])
-
-    def _move_before(self, line: BookedLine) -> None:
-        """Move the position to the level's state just before a ledger line."""
-        self.oldest_seq = line.times[0].seq
-        self.seq = line.row.previous
-        self._on_hand = line.row.on_hand - line.row.delta
-
-    def _last_before(self, booking: Booking) -> LastCount | None:
-        """Return the level's last count before a command that applied or withdrew a count."""
-        for line in booking.lines[self._cell.key]:
-            if line.effect.recounts:
-                return line.effect.recounts[line.index].before
-        # Protocol 3 wrote the command. It remembered one earlier count with the last one, and
-        # forgot it when a count was withdrawn.
-        last = self._last
-        if last is None or last.applied_seq != booking.record.seq:
-            return _UNKNOWN
-        if not last.earlier_seq and self._has_passed_count:
-            return _UNKNOWN
-        return last.earlier()
-
-
-def _movements_after(count: Count | None, events: Iterable[Event], key: LevelKey) -> list[Event]:
-    """Return the movements that a count does not contain.
-
-    Reject the command if a movement may have happened on either side of the count.
-    """
-    movements = [event for event in events if event.count is None]
-    if count is None:
-        return movements
-    later = []
-    for event in movements:
-        if not event.times:
-            continue
-        is_contained = event.times[0].is_in(count)
-        for other_time in event.times[1:]:
-            if other_time.is_in(count) != is_contained:
-                raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key)
-        if not is_contained:
-            later.append(event)
-    return later
 
 
 def undo_last_count(
@@ -342,7 +191,7 @@ def _line_after(
         if line.seq and any(event.is_withdrawal for event in change.events):
             return compared(transaction, cell, line)
         return line
-    later = _movements_after(count, change.events, cell.key)
+    later = movements_after(count, change.events, cell.key)
     if any(event.overwrites > 0 for event in later):
         return replace(line, superseded=True)  # A plain `set_on_hand` is in force again.
     # Only the part of the change that precedes the line alters the stock that it should have found.

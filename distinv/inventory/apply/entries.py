@@ -762,6 +762,8 @@ class EntryApplier:
             salvage=self._database.state.salvage,
             repeated_commits=tables.reservations.repeated,
         )
+        if self._marked_protocol >= Since.LANDMARKS:  # In an upgrade, `_load` chooses the seq.
+            state = msgspec.structs.replace(state, landmarks_after=tables.ledger.landmarks_after)
         if state.protocol != self._marked_protocol:
             # The higher schema version makes releases that lack this protocol refuse the file.
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

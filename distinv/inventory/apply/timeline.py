@@ -16,15 +16,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from distinv.inventory.apply.late import late_time
+from distinv.inventory.apply.landmarks import Landmarks, states_that_goods_moved
+from distinv.inventory.apply.late import GRACE_US, late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import step_of
-from distinv.inventory.protocol.commands import Kind, NeverLate
+from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import (
     CORRECTION,
     LATE_KINDS,
     NON_MOVING_KINDS,
-    RETURNED,
     Counted,
     Effect,
     LastCount,
@@ -89,6 +89,13 @@ class Count(NamedTuple):
     def is_after(self, other: Count) -> bool:
         """Compare all fields but the quantity, which one of the counts may lack."""
         return self[:-1] > other[:-1]
+
+    def covers(self, other: Count) -> bool:
+        """Return whether this count certainly contains every movement that another contains."""
+        if other.seq <= self.seq:
+            return other.time_us <= self.time_us
+        # A movement that was entered between the two can be this old without being late.
+        return other.time_us < self.time_us - GRACE_US
 
     def is_tied_with(self, other: Count) -> bool:
         """Return whether nothing shows which of two counts happened first."""
@@ -228,6 +235,8 @@ class Timeline:
         self._stocktake_lines: dict[int, dict[str, CountLineRow]] = {}
         self._older_seqs: dict[int, int] = {}
         """The highest seq that is known to be older than each time."""
+        self._was_partly_reversed: dict[int, bool] = {}
+        self.landmarks = Landmarks(transaction.tables, self._uncharged_record)
 
     @classmethod
     def of(cls, transaction: Transaction) -> Timeline:
@@ -280,6 +289,24 @@ class Timeline:
             return None
         self._charge_reading(record)
         return self.index(record)
+
+    def _uncharged_record(self, seq: int) -> Record | None:
+        """Return an earlier command without keeping it, so that no later charge changes."""
+        known = self._bookings.get(seq)
+        if known is not None:
+            return known.record
+        return self._transaction.tables.ledger.record(seq)
+
+    def was_untouched(self, seq: int, until: int) -> bool:
+        """Return whether certainly no part of a command was reversed up to the seq `until`."""
+        tables = self._transaction.tables
+        if seq not in self._was_partly_reversed:
+            stored_by, _ = tables.partial_reversals.get(seq, self._transaction.seq)
+            self._was_partly_reversed[seq] = stored_by != 0
+        if self._was_partly_reversed[seq]:
+            return False
+        completed_by = tables.ledger.reverser_of(seq)
+        return completed_by is None or completed_by > until
 
     def _current_booking(self) -> Booking:
         """Return the command that is being applied, with the effects that it has had so far."""
@@ -451,7 +478,7 @@ class Timeline:
 
         A return is the movement `as_booked`, but a correction has the times of what it corrects.
         """
-        if _states_that_goods_moved(effect):
+        if states_that_goods_moved(effect):
             return [as_booked]
         original = self.booking(subject.seq)
         if original is None:
@@ -524,15 +551,6 @@ def _count_of_set_on_hand(seq: int, time_us: int, line: BookedLine) -> Count:
         step = 0
         quantity = line.row.on_hand
     return Count(time_us, seq, step, applied_seq=seq, quantity=quantity)
-
-
-def _states_that_goods_moved(reversal: Effect) -> bool:
-    """Return whether a reversal's own fields show that it is a movement, and not a correction."""
-    if reversal.recounts:
-        return False  # The reversal of a count is a correction, whatever its reason.
-    if reversal.is_return or reversal.about.reason == RETURNED:
-        return True
-    return type(reversal.about.occurred) is NeverLate
 
 
 def _at_any_earlier_time(correction: Event, record: Record) -> Event:

@@ -78,6 +78,15 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """CRC-32 of the effects of all history rows that were added under schema 6."""
     salvage: Salvage = NO_SALVAGE
     repeated_commits: RepeatedCommits | None = None
+    landmarks_after: int | None = None
+    """Seq after which the reference index lists landmarks, or None before schema 7."""
+
+    @property
+    def unindexed_landmarks_to(self) -> int:
+        """The last seq whose landmarks the reference index may lack."""
+        if self.landmarks_after is None:
+            return self.seq
+        return min(self.landmarks_after, self.seq)  # A restore may have gone further back.
 
     @property
     def has_opening(self) -> bool:

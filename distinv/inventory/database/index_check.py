@@ -30,7 +30,8 @@ def index_problems(database: Database, state: StoreState, limits: Limits) -> Ite
         use, seq = key_use(record), record.seq
         if use is not None and record.time_us > expired_us and not index.keys.has(use.key, seq):
             yield f"key {use.key!r} of seq {seq} is missing from the key index"
-        if not all(index.references.has(each, seq) for each in references_of(record)):
+        texts = references_of(record, with_landmarks=seq > state.unindexed_landmarks_to)
+        if not all(index.references.has(text, seq) for text in texts):
             yield f"seq {seq} is missing from the reference index"
 
 

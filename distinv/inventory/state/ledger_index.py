@@ -30,6 +30,7 @@ from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import KeyUse, Record
+from distinv.inventory.state.landmark_index import landmark_texts
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
@@ -163,7 +164,7 @@ class ReferenceIndex(HashIndex):
     """The index of references. Each step appends its shard to the table as a *run*.
 
     Runs are never merged, so the cost of a step is constant. A lookup searches each run of one
-    shard. Only queries look up references, so the many runs do not slow down commands.
+    shard. Only queries and reversals of counts look here, so the many runs do not slow down orders.
     """
 
     _BUFFER_BITS = 8
@@ -486,9 +487,11 @@ def key_use(record: Record) -> KeyUse | None:
     return subject if isinstance(subject, KeyUse) else None
 
 
-def references_of(record: Record) -> list[str]:
+def references_of(record: Record, *, with_landmarks: bool = True) -> list[str]:
     """Return the distinct texts under which the reference index lists a record."""
     texts = [effect.about.reference for effect in record.effects]
+    if with_landmarks:
+        texts += landmark_texts(record.effects)
     if next_sampled(record.seq) == record.seq:
         lines = chain.from_iterable(effect.lines for effect in record.effects)
         texts += [sample_text(line.sku, line.location) for line in lines]

@@ -21,6 +21,12 @@ from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum
+from distinv.inventory.state.landmark_index import (
+    LANDMARK_KINDS,
+    LandmarkScan,
+    landmark_text,
+    new_landmark_texts,
+)
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter, Row
 from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_index import (
@@ -73,6 +79,8 @@ class LedgerTable:
         after, seq = state.indexed_after, state.seq
         self.index = None if after is None else LedgerIndex(database, after)
         self._next_sampled = LAST_SEQ if after is None else next_sampled(seq + 1)
+        self.landmarks_after = state.unindexed_landmarks_to
+        self._landmark_scan = LandmarkScan(self.landmarks_after)
         self.horizon = state.horizon
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
@@ -104,12 +112,18 @@ class LedgerTable:
     def add(self, seq: int, time_us: int, actor: str, effects: list[tuple[Any, ...]]) -> None:
         """Append the effects of an accepted command."""
         self.new.append((seq, 0, time_us, actor, _encode(effects)))
+        may_be_landmark = False
         for effect in effects:
+            if effect[0] in LANDMARK_KINDS:
+                may_be_landmark = True
             if reference := effect[1].reference:
                 if self.index is None:
                     self._references.append((reference, seq))
                 else:
                     self.index.references.add(reference, seq)
+        if may_be_landmark and self.index is not None:
+            for text in new_landmark_texts(effects):
+                self.index.references.add(text, seq)
         if seq >= self._next_sampled:
             self._sample(seq, effects)
 
@@ -254,6 +268,18 @@ class LedgerTable:
         if newest_first:
             return chain(self.index.references.newest_first(reference, first, last), older)
         return chain(older, self.index.references.oldest_first(reference, first, last))
+
+    def landmark_candidates(self, location: str, first: int) -> Iterator[int | None]:
+        """Yield the seqs that may be landmarks at a location, from the newest down to `first`.
+
+        None announces a step of the scan through older commands, so that the caller can stop.
+        """
+        assert self.index is not None
+        text = landmark_text(location)
+        # The list ends the read, which would otherwise stay open after the caller has stopped.
+        indexed = self.index.references.newest_first(text, max(first, self.landmarks_after + 1))
+        yield from list(indexed)
+        yield from self._landmark_scan.newest_first(self.reader, text, first)
 
     def checksum(self, position: HistoryPosition) -> int:
         """Return the checksum of the last row at or before a position, or 0 if there is none.
