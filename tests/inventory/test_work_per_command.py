@@ -89,7 +89,7 @@ def test_dated_movement_is_subject_to_effects_bytes_from_protocol_3_on():
 def test_signals_that_do_not_fit_their_command_follow_as_soon_as_protocol_2_is_in_force(
     monkeypatch, protocol
 ):
-    monkeypatch.setattr("distinv.inventory.state.tables.CROSSED_AT_ONCE", 2)
+    monkeypatch.setattr("distinv.inventory.state.crossings.CROSSED_AT_ONCE", 2)
     log, signals = TillLog(protocol=protocol), [Kind.LOW_STOCK, Kind.OUT_OF_STOCK]
     log.stock(**dict.fromkeys("ABCDE", 5))
     log.run(calls.execute([calls.set_reorder_point(sku, 1) for sku in "ABCDE"]))

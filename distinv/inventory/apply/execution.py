@@ -38,6 +38,7 @@ from distinv.inventory.protocol.outcomes import (
     TextRejection,
 )
 from distinv.inventory.protocol.rejections import Reason, Value, reason_of
+from distinv.inventory.state.crossings import Search, SearchAffected, mark_crossed, search_all
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.tables import Tables
 from distinv.wire.versions import Since
@@ -196,8 +197,9 @@ class Execution:
         self.seq = transaction.seq
         # A location that becomes sellable or unsellable can cause more signals than fit one row.
         more_signals_after = ""
-        if tables.thresholds.locations_changed:
-            more_signals_after = tables.find_crossed()
+        if tables.thresholds.switches:
+            search = self._search_for_signals(transaction)
+            more_signals_after = mark_crossed(tables, search)
         if tables.thresholds.crossed:
             self._add_signals(transaction)
         if key:
@@ -205,11 +207,20 @@ class Execution:
             self._keys.put(key, self.seq, self.time_us, payload)
         tables.ledger.add(self.seq, self.time_us, transaction.actor, transaction.effects)
         if more_signals_after and self.protocol >= Since.SIGNALS_AT_ONCE:
-            self.emit_pending_signals(more_signals_after)
+            self.emit_pending_signals(search, more_signals_after)
         if tables.backorders.touched:
             self._signal_ready_backorders()
         self._transaction = transaction
         return Accepted(self.seq, self.time_us)
+
+    def _search_for_signals(self, transaction: Transaction) -> Search:
+        """Return the search for a command that has made locations sellable or unsellable."""
+        thresholds = self._tables.thresholds
+        switches = thresholds.take_switches()
+        if self.protocol < Since.TRUSTED_SIGNALS or not thresholds.is_used:
+            return search_all  # Without reorder points, this reads nothing.
+        moved = [cell.item.sku for cell, _, _, _ in transaction.shifts]
+        return SearchAffected(self._tables, switches, [*moved, *thresholds.crossed])
 
     def _look_up(self, key: str, payload: bytes, command: Command) -> Executed | None:
         """Check an idempotency key. Return None if the command should run, or else its outcome."""
@@ -263,14 +274,14 @@ class Execution:
             )
         return replayed_outcome(record)
 
-    def emit_pending_signals(self, after_sku: str = "") -> None:
+    def emit_pending_signals(self, search: Search = search_all, after_sku: str = "") -> None:
         """Emit the pending stock signals for all SKUs after `after_sku`.
 
         Signals can be pending because protocol 1 emitted them for at most 1,000 items per command.
         Like expiries, these signals are stored in their own ledger rows.
         """
         while True:
-            after_sku = self._tables.find_crossed(after_sku)
+            after_sku = mark_crossed(self._tables, search, after_sku)
             transaction = self._between_commands()
             self._add_signals(transaction)
             if transaction.effects:
@@ -280,7 +291,7 @@ class Execution:
 
     def _add_signals(self, transaction: Transaction) -> None:
         """Record a signal for each item that crossed a threshold in this transaction."""
-        for kind, row in self._tables.thresholds.take_signals():
+        for kind, row in self._tables.thresholds.take_signals(self.protocol):
             transaction.record(kind, NO_METADATA, subject=row)
 
     def reject(

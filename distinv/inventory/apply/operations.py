@@ -207,7 +207,7 @@ def _change_unit(
 
     Return the converted reorder point, or None if there was nothing to convert.
     """
-    transaction.weight += transaction.tables.count_locations() // 10  # `has_stock` visits each.
+    _weigh_all_locations(transaction)
     if transaction.tables.has_stock(cell.sku):
         raise OperationRejected(Reason.UNIT_IS_FIXED, cell.sku)
     _check_no_backorders(transaction.tables, cell.sku)
@@ -217,6 +217,11 @@ def _change_unit(
         return None
     _set_threshold(transaction, cell, point)
     return ThresholdRow(cell.sku, point, 0)
+
+
+def _weigh_all_locations(transaction: Transaction) -> None:
+    """Add the cost of reading an item's levels, of which every location may have one."""
+    transaction.weight += transaction.tables.count_locations() // 10
 
 
 def _fill_item(cell: ItemCell, operation: PutItem | PutItemWithBarcodes, seq: int) -> None:
@@ -291,7 +296,7 @@ def _put_location(transaction: Transaction, operation: PutLocation) -> None:
     else:
         transaction.add_undo(_restore_location, tables, cell, cell.sellable, cell.version)
         if cell.sellable != operation.sellable and cell.stocked:
-            tables.thresholds.locations_changed = True  # Its items may need stock signals.
+            tables.thresholds.note_switch(cell)  # Its items may need stock signals.
         if operation.sellable and not cell.sellable:
             transaction.reopened.append(cell.row())
         cell.sellable = operation.sellable
@@ -340,9 +345,12 @@ def _set_thresholds(transaction: Transaction, operation: SetThresholds) -> None:
     cell = transaction.tables.item(operation.sku)
     _set_threshold(transaction, cell, operation.reorder_point)
     point = _REMOVED if operation.reorder_point is None else operation.reorder_point
-    available = min(transaction.tables.sellable(cell.sku), COUNT_MAX)
-    transaction.weight += transaction.tables.count_locations() // 10  # `sellable` visits each.
-    subject = ThresholdRow(cell.sku, point, available)
+    if cell.threshold is None:
+        available = transaction.tables.sellable(cell.sku)
+    else:
+        available = transaction.tables.thresholds.available(cell.threshold)
+    _weigh_all_locations(transaction)
+    subject = ThresholdRow(cell.sku, point, min(available, COUNT_MAX))
     transaction.record(operation.kind, operation.about, subject=subject)
 
 

@@ -23,6 +23,7 @@ from distinv.inventory.protocol.outcomes import ShortageRow, State
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import COUNT_MAX, LevelCell
 from distinv.inventory.state.horizon import NEVER
+from distinv.inventory.state.tables import FEW_LOCATIONS
 from distinv.wire.versions import Since
 
 _NAMED_LOCATIONS = 8
@@ -48,11 +49,12 @@ def _allocate(
     transaction: Transaction, operation: ShipFrom | ReserveFrom, recorder: MovementRecorder
 ) -> dict[LevelCell, int]:
     """Return the quantity to take from each level, or reject the command."""
+    is_late = late_time(operation.about, transaction.time_us) != NEVER
     if transaction.protocol < Since.ONE_COUNT_RULE:
         checks_history = False  # Protocol 3 took a late sale from any counted level.
     else:
-        checks_history = late_time(operation.about, transaction.time_us) != NEVER
-    allocation = _Allocation(transaction, operation.sourcing, recorder)
+        checks_history = is_late
+    allocation = _Allocation(transaction, operation.sourcing, recorder, is_late=is_late)
     candidates = operation.sourcing.locations
     if candidates is None:
         allocation.take_placed(operation.lines, operation.location)
@@ -73,11 +75,19 @@ class _Allocation:
     """The levels that supply one order. Nothing is changed while they are chosen."""
 
     def __init__(
-        self, transaction: Transaction, sourcing: Sourcing, recorder: MovementRecorder
+        self,
+        transaction: Transaction,
+        sourcing: Sourcing,
+        recorder: MovementRecorder,
+        *,
+        is_late: bool,
     ) -> None:
         self._transaction = transaction
         self._sourcing = sourcing
         self._is_counted = recorder.is_counted
+        self._is_late = is_late
+        self._empty_levels: dict[str, int] = {}
+        """For each SKU, how often the order has found a level without stock."""
         self._excluded: Collection[LevelCell] = ()
         """The levels from which a late sale cannot have left."""
         self.taken: dict[LevelCell, int] = {}
@@ -128,8 +138,20 @@ class _Allocation:
             return COUNT_MAX
         return max(0, cell.available - self._sourcing.keep)
 
-    def _offer(self, cell: LevelCell) -> int:
-        """Return the units that a level can give, beyond those that the order has already taken."""
+    def _offer(self, sku: str, location: str) -> int:
+        """Return the units that a level can give, beyond those that the order has already taken.
+
+        After a few empty levels, this loads only those that have stock. A late sale can also come
+        from an empty level.
+        """
+        tables = self._transaction.tables
+        empty_levels = self._empty_levels.get(sku, 0)
+        skips_empty = empty_levels >= FEW_LOCATIONS and not self._is_late
+        if skips_empty and location not in tables.possible_locations(tables.item(sku)):
+            return 0
+        cell = tables.level(sku, location)
+        if not cell.on_hand:
+            self._empty_levels[sku] = empty_levels + 1
         if cell in self._excluded:
             return 0
         return max(0, self._supply(cell) - self.taken.get(cell, 0))
@@ -140,12 +162,11 @@ class _Allocation:
         If there is none, return all locations if the order may be split. Otherwise return the
         location that lacks the fewest units, whose shortages the caller reports.
         """
-        level = self._transaction.tables.level
         lacking: dict[str, int] = {}
         for location in locations:
             lacking[location] = 0
             for sku, quantity in wanted.items():
-                lacking[location] += max(0, quantity - self._offer(level(sku, location)))
+                lacking[location] += max(0, quantity - self._offer(sku, location))
             if not lacking[location]:
                 return [location]
         if self._sourcing.split or not locations:
@@ -158,9 +179,9 @@ class _Allocation:
         for location in locations:
             if found == quantity:
                 break
-            cell = self._transaction.tables.level(sku, location)
-            share = min(quantity - found, self._offer(cell))
+            share = min(quantity - found, self._offer(sku, location))
             if share:
+                cell = self._transaction.tables.level(sku, location)
                 self.taken[cell] = self.taken.get(cell, 0) + share
                 found += share
         return found

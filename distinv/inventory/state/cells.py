@@ -48,6 +48,12 @@ class ThresholdCell(_Cell):
     The total is stale if this cell's `generation` is out of date.
     """
     generation: int = -1
+    is_exact: bool = False
+    """If False, `available` is only a lower bound."""
+    gain: int = 0
+    """Amount by which the current command's movements have changed the total."""
+    needs_check: bool = False
+    """Whether the current command may have changed the signals other than by `gain`."""
 
     def row(self) -> ThresholdRow:
         return ThresholdRow(self.sku, self.reorder_point, min(self.available, COUNT_MAX))
@@ -69,6 +75,8 @@ class ItemCell(_Cell):
     live: bool = True
     """False once the item has been deleted, which tells cached levels to look the item up again."""
     threshold: ThresholdCell | None = None
+    stocked_at: dict[str, LocationCell] | None = None
+    """The locations that have the item on hand, or None until they are first needed."""
 
     def row(self) -> ItemRow:
         return ItemRow(

@@ -90,11 +90,13 @@ class BarcodeIndex:
     def replace(self, before: Iterable[ItemRow], after: Iterable[ItemRow]) -> None:
         """Replace the entries of some items, in the open transaction."""
         if self._exists:
-            rows = dict.fromkeys((code, item.sku) for item in after for code in _codes(item))
-            for row in [(code, item.sku) for item in before for code in _codes(item)]:
-                if row not in rows:
+            old = dict.fromkeys((code, item.sku) for item in before for code in _codes(item))
+            new = dict.fromkeys((code, item.sku) for item in after for code in _codes(item))
+            for row in old:
+                if row not in new:
                     self._database.barcodes.delete(row)
-            self._database.barcodes.put(rows)
+            # An unchanged entry exists already, or `extend` will add it.
+            self._database.barcodes.put([row for row in new if row not in old])
 
     def extend(self) -> None:
         """Cover some more items, if any are left, in the open transaction."""

@@ -8,7 +8,6 @@ changes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from itertools import islice
 from operator import attrgetter
 from sys import intern
 from typing import Any, TypeAlias
@@ -23,9 +22,7 @@ from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.cells import (
     DIGEST_MODULUS,
-    LOW,
     NO_ATTRIBUTES,
-    OUT,
     ItemCell,
     LevelCell,
     LocationCell,
@@ -41,8 +38,8 @@ from distinv.wire.versions import Since
 
 _SELECT_BOTH = "SELECT * FROM items i, levels l WHERE i.sku = ? AND l.sku = i.sku AND location = ?"
 _ITEM_COLUMNS = 9
-CROSSED_AT_ONCE = 1_000
-"""Number of threshold signals that fit into one ledger row."""
+FEW_LOCATIONS = 4
+"""Up to this many locations, trying each is cheaper than finding out which ones have an item."""
 _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush. Freeing all of them at once would stall the event
 loop.
@@ -102,6 +99,8 @@ class Tables:
         self._dirty_items: dict[str, ItemCell] = {}
         self._dirty_locations: dict[str, LocationCell] = {}
         self._dirty_levels: list[LevelCell] = []
+        self._new_levels: dict[str, dict[str, LevelCell]] = {}
+        """The levels that have received stock but have no row yet, by SKU and location."""
         self._repeats = 0
         """Number of changes to levels that were already dirty."""
         self._reads_since = -1
@@ -159,17 +158,21 @@ class Tables:
         """Return all locations, sorted by name."""
         return [self._locations[name] for name in sorted(self._locations)]
 
-    def level(self, sku: str, location: str) -> LevelCell:
-        """Return a level's cell, which is all zeros if new. Raises UnknownItem, UnknownLocation."""
+    def level(self, sku: str, location: str, row: Row | None = None) -> LevelCell:
+        """Return a level's cell, which is all zeros if new. Raises UnknownItem, UnknownLocation.
+
+        Pass the level's `row` if it has just been read.
+        """
         cell = self._levels.get(location, _NONE).get(sku)
         if cell is not None and cell.item.live and cell.location.live:
             return cell
-        counts = self._load_both(sku, location) if cell is None else None
+        if cell is None and row is None:
+            row = self._load_both(sku, location)
         item = self.item(sku)
         location_cell = self.location(location)
         if cell is None:
             old = self._old_levels.get(location, _NONE).pop(sku, None)
-            cell = old or self._load_level(item, location_cell, counts)
+            cell = old or self._load_level(item, location_cell, row)
             # Use the cells' strings as keys, so that the command's copies can be freed.
             self._levels.setdefault(location_cell.name, {})[item.sku] = cell
             self._level_count += 1
@@ -203,58 +206,56 @@ class Tables:
         """
         return any(on_hand for _, on_hand, _ in self._stock(sku))
 
-    def sellable(self, sku: str) -> int:
-        """Return the units available at all sellable locations, without writing anything."""
-        return sum(available for location, _, available in self._stock(sku) if location.sellable)
+    def sellable(self, sku: str, enough: int | None = None) -> int:
+        """Return the units available at all sellable locations, without writing anything.
+
+        The sum stops as soon as it exceeds `enough`.
+        """
+        total = 0
+        for location, _, available in self._stock(sku):
+            if location.sellable:
+                total += available
+                if enough is not None and total > enough:
+                    break
+        return total
+
+    def possible_locations(self, item: ItemCell) -> dict[str, LocationCell]:
+        """Return the locations that may have an item on hand, by name and in no defined order."""
+        if len(self._locations) <= FEW_LOCATIONS:
+            return self._locations
+        if item.stocked_at is None:
+            self.begin_reads()
+            cells = list(self._new_levels.get(item.sku, _NONE).values())
+            for row in self.database.levels.scan((item.sku,), (item.sku,)):
+                if row[1] in self._locations:
+                    cells.append(self.level(item.sku, row[1], row))
+            item.stocked_at = {cell.location.name: cell.location for cell in cells if cell.on_hand}
+        return item.stocked_at
 
     def _stock(self, sku: str) -> Iterator[tuple[LocationCell, int, int]]:
         """Yield (location, on_hand, available) for each location where the item may have stock.
 
         Cached cells take precedence over database rows. Deleted locations are skipped.
         """
-        written = {row[1]: row for row in self.database.levels.scan((sku,), (sku,))}
-        for name, location_cell in self._locations.items():
-            cell = self._levels.get(name, _NONE).get(sku)
-            if cell is not None:
-                yield location_cell, cell.on_hand, cell.available
-            elif name in written:
-                yield location_cell, written[name][2], self.available_in(written[name])
+        for new in self._new_levels.get(sku, _NONE).values():
+            if new.location.live:
+                yield new.location, new.on_hand, new.available
+        for row in self.database.levels.scan((sku,), (sku,)):
+            location = self._locations.get(row[1])
+            if location is None:
+                continue
+            cell = self._levels.get(location.name, _NONE).get(sku)
+            if cell is None:
+                yield location, row[2], self.available_in(row)
+            else:
+                yield location, cell.on_hand, cell.available
 
     def available_in(self, row: Row) -> int:
         """Return the available units in a row of `levels`."""
-        surplus: int = row[2] - row[3] - row[4] - self.backorders.units.get(row[:2], 0)
-        return max(0, surplus)
-
-    def find_crossed(self, after: str = "") -> str:
-        """Find the items that need a stock signal after a location's `sellable` flag has changed.
-
-        Each call handles up to `CROSSED_AT_ONCE` items, starting after the SKU `after`. Returns the
-        SKU to continue from, or "" when done. This method writes to the database, so call it only
-        between commands.
-        """
-        self.thresholds.locations_changed = False
-        self.write()
-        skus = list(islice(self._crossed(after), CROSSED_AT_ONCE))
-        for sku in skus:
-            item = self.find_item(sku)
-            if item is not None and item.threshold is not None:
-                self.thresholds.shift(item.threshold, 0)
-        return skus[-1] if len(skus) == CROSSED_AT_ONCE else ""
-
-    def _crossed(self, after: str) -> Iterator[str]:
-        """Yield the SKUs whose written stock does not match their last signals."""
-        sellable = {name for name, cell in self._locations.items() if cell.sellable}
-        level: Row | None = ("",)
-        for sku, reorder_point, signals in self.database.thresholds.after((after,)):
-            if level is not None and level[0] < sku:
-                levels = self.database.levels.scan((sku,))
-                level = next(levels, None)
-            available = 0.0  # Earlier releases add floats, and all servers must agree.
-            while level is not None and level[0] == sku:
-                available += self.available_in(level) * (level[1] in sellable)
-                level = next(levels, None)
-            if LOW * (available <= reorder_point) + OUT * (available <= 0) != signals:
-                yield sku
+        surplus: int = row[2] - row[3] - row[4]
+        if self.backorders.units:
+            surplus -= self.backorders.units.get(row[:2], 0)
+        return surplus if surplus > 0 else 0  # `max` is slower.
 
     def _load_item(self, sku: str) -> ItemCell | None:
         self.begin_reads()
@@ -348,9 +349,10 @@ class Tables:
                 if not after:  # The level has run out.
                     location.stocked -= 1
                     self._dirty_locations[location.name] = location
+                    if item.stocked_at is not None:
+                        del item.stocked_at[location.name]
                 elif after == on_hand:  # The level was empty.
-                    location.stocked += 1
-                    self._dirty_locations[location.name] = location
+                    self._note_stocked(cell)
             if reserved or committed:
                 cell.reserved += reserved
                 cell.committed += committed
@@ -381,6 +383,15 @@ class Tables:
             else:
                 lines.append(line)
         return lines
+
+    def _note_stocked(self, cell: LevelCell) -> None:
+        location = cell.location
+        location.stocked += 1
+        self._dirty_locations[location.name] = location
+        if cell.item.stocked_at is not None:
+            cell.item.stocked_at[location.name] = location
+        if not cell.contribution:
+            self._new_levels.setdefault(cell.item.sku, {})[location.name] = cell
 
     def put_waiting(self, cell: LevelCell, number: int, before: int, after: int) -> None:
         """Change the quantity for which a reservation waits. A ledger line must follow."""
@@ -537,6 +548,7 @@ class Tables:
     def _write_levels(self) -> None:
         table = self.database.levels
         cells, self._dirty_levels, self._repeats = self._dirty_levels, [], 0
+        self._new_levels = {}
         cells.sort(key=_sku_of)  # Neighboring rows share pages.
         stored, new = [], []
         for cell in cells:
@@ -563,7 +575,9 @@ class Tables:
                 del self._items[sku]
         self._dirty_items = {}
         self.barcodes.replace(map(item_row, before.values()), items)
-        table.put(map(stored_item, items))
+        changed = [stored_item(item) for item in items if item.sku in before]
+        table.update(changed, [table.hash_of(before[row[0]]) for row in changed])
+        table.put([stored_item(item) for item in items if item.sku not in before])
 
     def _write_locations(self) -> None:
         table = self.database.locations

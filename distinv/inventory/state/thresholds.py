@@ -2,8 +2,10 @@
 
 A signal is raised once, while a command is applied, when an item's available stock crosses a
 threshold. Every server therefore raises the same signals at the same seq. The available stock is
-summed over all sellable locations. The sum is updated incrementally, and recomputed only after a
-location changes.
+summed over all sellable locations.
+
+An item can be in thousands of locations, so its levels are read only as far as a signal depends on
+them. The sum is then updated incrementally, until a location changes.
 """
 
 from __future__ import annotations
@@ -13,31 +15,43 @@ from collections.abc import Callable
 from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ThresholdRow
-from distinv.inventory.state.cells import LOW, OUT, ThresholdCell
+from distinv.inventory.state.cells import LOW, OUT, LocationCell, ThresholdCell
+from distinv.wire.versions import Since
+
+
+def signals_of(available: float, reorder_point: int) -> int:
+    """Return the bit mask of the signals that hold for an item."""
+    if available > reorder_point:
+        return 0
+    return LOW if available > 0 else LOW | OUT
+
+
+def keeps_signals(signals: int, gain: int) -> bool:
+    """Return whether correct signals stay correct after a change in stock, whatever the total."""
+    return gain == 0 or (gain > 0 and not signals)
 
 
 class Thresholds:
-    def __init__(self, database: Database, sellable: Callable[[str], int]) -> None:
-        """Create the table.
-
-        `sellable` is a function that returns a SKU's available units at all sellable locations.
-        """
+    def __init__(self, database: Database, sellable: Callable[[str, int | None], int]) -> None:
+        """Create the table. `sellable` is `Tables.sellable`."""
         self._database = database
         self._sellable = sellable
         self._generation = 0
         self.crossed: dict[str, ThresholdCell] = {}
         """Thresholds of the items whose stock the current command has touched."""
-        self.locations_changed = False
-        """Whether the current command changed a location, which may affect any threshold."""
+        self.switches: dict[LocationCell, int] = {}
+        """The stocked locations that the current command has made sellable (1), unsellable (-1) or
+        both in turn (0).
+        """
         self.dirty: dict[str, ThresholdCell] = {}
-        self._used = bool(database.thresholds.last_key())
+        self.is_used = bool(database.thresholds.last_key())
         """Whether any threshold has ever been set. While this is False, database lookups are
         skipped.
         """
 
     def load(self, sku: str) -> ThresholdCell | None:
         """Load the threshold of an uncached item, if it has one."""
-        if not self._used:
+        if not self.is_used:
             return None
         row = self._database.thresholds.get(sku)
         return None if row is None else ThresholdCell(*row)
@@ -47,64 +61,112 @@ class Thresholds:
 
         Stock signals for the item are checked at the end of the command.
         """
-        self._used = True
+        self.is_used = True
         cell = ThresholdCell(sku, reorder_point, before.signals if before is not None else 0)
-        self.crossed[sku] = cell
+        self.recheck(cell)
         return cell
+
+    def recheck(self, cell: ThresholdCell) -> None:
+        """Check an item's signals at the end of the command, even if its stock does not move."""
+        cell.needs_check = True
+        self.crossed[cell.sku] = cell
+
+    def note_switch(self, location: LocationCell) -> None:
+        """Call this before inverting the `sellable` flag of a location that has stock."""
+        direction = -1 if location.sellable else 1
+        self.switches[location] = self.switches.get(location, 0) + direction
+
+    def take_switches(self) -> dict[LocationCell, int]:
+        """Return and clear `switches`, at the end of an accepted command."""
+        for cell in self.crossed.values():
+            cell.needs_check = True
+        switches, self.switches = self.switches, {}
+        return switches
 
     def invalidate_sums(self) -> None:
         """Invalidate all cached sums, because a location has changed."""
         self._generation += 1
 
     def available(self, cell: ThresholdCell) -> int:
-        if cell.generation != self._generation:
-            cell.available = self._sellable(cell.sku)
-            cell.generation = self._generation
+        """Return the exact number of an item's sellable units."""
+        if cell.generation != self._generation or not cell.is_exact:
+            self._sum(cell, None)
         return cell.available
 
+    def _sum(self, cell: ThresholdCell, enough: int | None) -> None:
+        cell.available = self._sellable(cell.sku, enough)
+        cell.is_exact = enough is None or cell.available <= enough
+        cell.generation = self._generation
+
     def shift(self, cell: ThresholdCell, change: int) -> None:
-        """Update the cached sum. Call this before changing one of the item's levels."""
-        cell.available = self.available(cell) + change
+        """Note a change in the units that are available at one of an item's sellable levels."""
+        cell.available += change
+        cell.gain += change
         self.crossed[cell.sku] = cell
 
     def forget_crossed(self) -> None:
         """Discard the pending checks after a command was rejected and rolled back."""
         self.crossed = {}
-        self.locations_changed = False
+        self.switches = {}
 
-    def take_signals(self) -> list[tuple[Kind, ThresholdRow]]:
+    def take_signals(self, protocol: int) -> list[tuple[Kind, ThresholdRow]]:
         """Return the signals that the current command has raised, ordered by SKU."""
         raised: list[tuple[Kind, ThresholdRow]] = []
         crossed, self.crossed = self.crossed, {}
         for sku, cell in sorted(crossed.items()):
-            self.dirty[sku] = cell
-            if cell.reorder_point < 0:
+            gain, cell.gain = cell.gain, 0
+            if cell.needs_check:
+                cell.needs_check = False
+                self.dirty[sku] = cell
+                if cell.reorder_point < 0:
+                    continue
+            elif protocol >= Since.TRUSTED_SIGNALS and keeps_signals(cell.signals, gain):
                 continue
-            free = self.available(cell)
-            signals = (LOW if free <= cell.reorder_point else 0) + (OUT if free <= 0 else 0)
-            before, cell.signals = cell.signals, signals
-            if signals & LOW > before & LOW:
-                raised.append((Kind.LOW_STOCK, cell.row()))
-            if signals & OUT > before & OUT:
-                raised.append((Kind.OUT_OF_STOCK, cell.row()))
-            if signals & OUT < before & OUT:
-                raised.append((Kind.BACK_IN_STOCK, cell.row()))
+            if cell.generation != self._generation:
+                self._sum(cell, cell.reorder_point)
+            elif cell.available <= cell.reorder_point and not cell.is_exact:
+                self._sum(cell, None)  # Another lower bound might last for only one sale.
+            signals = signals_of(cell.available, cell.reorder_point)
+            if signals != cell.signals:
+                raised += self._set_signals(cell, signals)
         return raised
+
+    def _set_signals(self, cell: ThresholdCell, signals: int) -> list[tuple[Kind, ThresholdRow]]:
+        """Store an item's new signals, and return those to report."""
+        kinds = []
+        if signals & LOW > cell.signals & LOW:
+            kinds.append(Kind.LOW_STOCK)
+        if signals & OUT > cell.signals & OUT:
+            kinds.append(Kind.OUT_OF_STOCK)
+        if signals & OUT < cell.signals & OUT:
+            kinds.append(Kind.BACK_IN_STOCK)
+        cell.signals = signals
+        self.dirty[cell.sku] = cell
+        if kinds and not cell.is_exact:
+            self._sum(cell, None)  # A signal reports the total.
+        return [(kind, cell.row()) for kind in kinds]
 
     def write(self) -> None:
         """Write the changed thresholds in the open transaction."""
-        table, low_items = self._database.thresholds, self._database.low_items
-        stored = table.get_many(list(self.dirty))
-        for sku, cell in self.dirty.items():
-            old, row = stored.get(sku), (sku, cell.reorder_point, cell.signals)
+        database = self._database
+        stored = database.thresholds.get_many(list(self.dirty))
+        changed, removed, now_low, no_longer_low = [], [], [], []
+        for sku, cell in sorted(self.dirty.items()):
+            old = stored.get(sku)
+            row = (sku, cell.reorder_point, cell.signals)
             if cell.reorder_point < 0:
-                table.delete((sku,))
+                removed.append((sku,))
             elif old != row:
-                table.put([row])
+                changed.append(row)
+            was_low = old is not None and ThresholdCell(*old).signals > 0
             is_low = cell.reorder_point >= 0 and cell.signals > 0
-            if self._database.summaries is not None and is_low != bool(old and old[2]):
-                if is_low:
-                    low_items.put([(sku,)])
-                else:
-                    low_items.delete((sku,))
+            if is_low and not was_low:
+                now_low.append((sku,))
+            elif was_low and not is_low:
+                no_longer_low.append((sku,))
+        database.thresholds.delete_many(removed)
+        database.thresholds.put(changed)
+        if database.summaries is not None:
+            database.low_items.delete_many(no_longer_low)
+            database.low_items.put(now_low)
         self.dirty = {}
