@@ -64,6 +64,12 @@ def test_command_reads_only_the_levels_that_it_needs(chain, level_reads, call, m
     assert len(level_reads) <= most
 
 
+def test_available_reads_only_the_levels_of_its_item_and_only_once(chain, level_reads):
+    for _ in range(2):
+        assert chain.read(queries.available("K")) == 5
+        assert len(level_reads) == 1
+
+
 @pytest.mark.parametrize(
     "damage",
     [

@@ -183,15 +183,15 @@ class Reader:
     def available(self, query: AvailableQuery | SurplusQuery) -> Number:
         tables = self._tables
         keep = query.keep if type(query) is SurplusQuery else 0
-        tables.item(query.sku)
+        item = tables.item(query.sku)
         if query.locations is None:
-            locations = tables.unsorted_locations()
+            locations = tables.possible_locations(item)
         else:
-            locations = list(map(tables.location, dict.fromkeys(query.locations)))
+            locations = {name: tables.location(name) for name in query.locations}
         total = 0
-        for location in locations:
-            if location.sellable:
-                available = tables.level(query.sku, location.name).available
+        for name in locations:
+            if locations[name].sellable:
+                available = tables.level(query.sku, name).available
                 if available > keep:
                     total += available - keep
         return Number(self.seq, min(total, COUNT_MAX))
