@@ -57,5 +57,6 @@ class Since:
     ROW_CHECKSUMS = 4
     LANDMARKS = 5  # The reversal of a count skips the ordinary movements that followed it.
     EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.
+    STAGED_REMOVAL = 5  # Removing a large archived command takes several steps.
     TRUSTED_SIGNALS = 5  # Stock signals are checked only where a command can have changed them.
     OWNED_ITEMS = 5  # A partition creates no item that belongs to another partition.

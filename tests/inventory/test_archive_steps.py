@@ -1,6 +1,7 @@
 """The pace and size of the steps that remove archived history, which all servers must share."""
 
 from contextlib import closing
+from unittest.mock import patch
 
 import pytest
 from history_kit import IMPOSSIBLE, History, receive
@@ -10,6 +11,7 @@ from distinv.api import query_builders
 from distinv.api.calls import together
 from distinv.config import MILLISECOND
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.table import Table
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rejections import Reason
@@ -57,6 +59,86 @@ def test_lines_of_a_reservation_count_towards_a_step():
     for _ in range(4):
         last = shop.run(calls.reserve({"MUG": 1}, commit=True))
     assert archive_and_remove(shop, last, step_lines=3)[-4:] == [last - 3, last - 2, last - 1, last]
+
+
+def archive_large_commands(shop):
+    """Archive large commands of each kind, in steps of 10 lines. Return the last seq."""
+    skus = shop.put_items(40)
+    units = dict.fromkeys(skus, 1)
+    shop.run(calls.receive(dict.fromkeys(skus, 9)))
+    shop.run(*[calls.set_thresholds(sku, reorder_point=1) for sku in skus])
+    shop.run(calls.reserve(units, ttl=60))
+    applied = shop.run(calls.apply_count(shop.stocktake(10, **dict.fromkeys(skus, 8))))
+    shop.run(calls.reverse(applied))
+    last = shop.run(calls.transfer(units, "main", "back"))
+    shop.run(calls.receive(units))
+    shop.run(shop.archiving(last, step_lines=10))
+    return last
+
+
+def step(shop):
+    shop.now_us = shop.machine.due_us
+    shop.append()
+
+
+@pytest.mark.parametrize("protocol", [4, 5])
+def test_large_command_is_divided_into_steps_from_protocol_5(protocol):
+    shop = History(protocol)
+    archive_large_commands(shop)
+    shop.machine.flush()
+    database = shop.machine._database
+    work = []
+    with patch.object(Table, "get", autospec=True, side_effect=Table.get) as get:
+        while shop.machine.due_us is not None:
+            before = get.call_count + database.total_changes
+            step(shop)
+            work.append(get.call_count + database.total_changes - before)
+    assert (max(work) <= 50) == (protocol == 5)
+
+
+def test_store_is_whole_and_can_restart_between_the_steps_of_a_large_command(tmp_path):
+    shop, other = History(5, tmp_path / "store"), History(5)
+    last = archive_large_commands(shop)
+    archive_large_commands(other)
+    past = query_builders.list_levels(at=last)
+    expected = shop.read(past).items
+    for reached in steps(other):
+        step(shop)
+        shop.machine.close()
+        shop.machine = StateMachine(str(tmp_path / "store"))
+        assert shop.machine.horizon.removed[0] == reached
+        assert shop.machine.problems() == []
+        assert shop.read(past).items == expected
+    assert shop.machine.due_us is None
+
+
+def test_divided_and_undivided_removals_leave_the_same_balances():
+    balances = []
+    for shop in History(4), History(4):
+        archive_large_commands(shop)
+        if balances:
+            shop.configure(5)
+        steps(shop)
+        balances.append(list(shop.machine._database.opening.scan()))
+    assert balances[0] == balances[1]
+
+
+@pytest.mark.parametrize("taken", [1, 3, 6])
+def test_removal_finishes_after_a_salvage_in_the_middle_of_a_command(tmp_path, taken):
+    shop = History(5, tmp_path / "store")
+    last = archive_large_commands(shop)
+    for _ in range(taken):
+        step(shop)
+    shop.salvage(f"DELETE FROM ledger WHERE seq = {last + 1}")
+    assert steps(shop)[-1] == last
+    assert shop.machine.problems() == []
+
+
+def test_very_first_command_can_be_divided():
+    shop = History(5)
+    shop.run(shop.archiving(1, step_lines=1))
+    assert steps(shop) == [1, 1, 1, 1]
+    assert shop.machine.problems() == []
 
 
 def test_removal_includes_commands_that_have_not_been_flushed():

@@ -7,9 +7,13 @@ invariants are in `state.horizon`.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import takewhile
+
 from msgspec.structs import replace
 
 from distinv.config import MILLISECOND
+from distinv.inventory.apply.staged_removal import open_stage, steps_for
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
 from distinv.inventory.database.replay import PartialReversal, Replay, Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import add_opening
@@ -18,10 +22,10 @@ from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effe
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NEVER, Horizon
-from distinv.inventory.state.ledger_index import references_of
-from distinv.inventory.state.ledger_table import HistoryPosition
+from distinv.inventory.state.ledger_table import HistoryPosition, Line
 from distinv.inventory.state.tables import Tables
 from distinv.model import datetime_of
+from distinv.wire.versions import Since
 
 _PAUSE_US = 40 * MILLISECOND
 """Log time between two steps, which leaves most of the processor to other commands."""
@@ -86,58 +90,118 @@ def use_horizon(tables: Tables, horizon: Horizon) -> None:
     counts.last = max(counts.last, horizon.last_count, salvage.last_count)
 
 
-def remove_archived(tables: Tables, time_us: int) -> None:
+def remove_archived(tables: Tables, time_us: int, protocol: int) -> None:
     """Take the next step of the removal."""
     tables.begin()
     tables.write()
-    horizon = _remove_rows(tables, tables.ledger.horizon)
-    is_done = horizon.removed == (horizon.seq, 0)
-    use_horizon(tables, replace(horizon, due_us=NEVER if is_done else time_us + _PAUSE_US))
+    step = _Step(tables, protocol)
+    step.run()
+    due_us = NEVER if step.is_last else time_us + _PAUSE_US
+    use_horizon(tables, replace(step.horizon, due_us=due_us))
 
 
-def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
-    """Add the oldest rows to the opening balances, and delete them and what they finished."""
-    if not (horizon.has_opening or tables.database.state.salvage.seq):
-        add_opening(tables.database)
-    replay = StoredReplay(tables.database, horizon)
-    records, removed = _replay_step(tables, horizon, replay)
-    replay.write()
-    references = [(text, record.seq) for record in records for text in references_of(record)]
-    tables.ledger.remove(removed, references)
-    return replace(
-        horizon,
-        removed=removed,
-        last_reservation=replay.last_ids[ReservationRow],
-        last_count=replay.last_ids[CountRow],
-    )
+class _Step:
+    """One step of the removal: several small records, or a share of the work for a large one."""
 
+    def __init__(self, tables: Tables, protocol: int) -> None:
+        self.horizon = tables.ledger.horizon
+        self._tables = tables
+        self._protocol = protocol
+        self._salvaged = tables.database.state.salvage.seq
+        self._is_first = not (self.horizon.has_opening or self._salvaged)
+        if self._is_first:
+            add_opening(tables.database)
+        self._replay = StoredReplay(tables.database, self.horizon)
 
-def _replay_step(
-    tables: Tables, horizon: Horizon, replay: StoredReplay
-) -> tuple[list[Record], HistoryPosition]:
-    """Replay the records of one step and delete what they finished. Return them and their end."""
-    records: list[Record] = []
-    end = horizon.removed
-    lines_left = horizon.step_lines
-    for seq, number, time_us, actor, body in tables.ledger.rows_after(end):
-        if (seq, number) > (horizon.seq, 0):
-            break
-        if lines_left <= 0:
-            return records, end
-        record = Record(seq, time_us, actor, decode_effects(seq, body))
-        lines_left -= sum([_lines_of(effect, replay) for effect in record.effects])
-        if seq < tables.database.state.salvage.seq:
-            # The balances already contain the record, so it is only replayed to find its rows.
-            findings = Replay(last_ids=replay.last_ids).add(record)
+    @property
+    def is_last(self) -> bool:
+        return self.horizon.removed == (self.horizon.seq, 0) and not self._replay.stage.is_open
+
+    def run(self) -> None:
+        stage = self._replay.stage
+        if not stage.is_open:
+            self._stage_large_record()
+        if stage.is_reading:
+            stage.read_share()
+            if not stage.is_reading:
+                self._remove_rows()
+        elif stage.is_open:
+            stage.write_share()
         else:
-            findings = replay.add(record)
-        for finding in findings:
+            self._remove_rows()
+        self._replay.write()
+
+    def _stage_large_record(self) -> None:
+        """Open the stage if the oldest record is too large for one step."""
+        oldest = next(self._archived(), None)
+        if oldest is None:
+            return
+        record = _record_of(oldest)
+        steps = self._steps_for(record)
+        if steps > 1:
+            # The first step finds no balances to read, and must make `Horizon.has_opening` true.
+            reads = 1 if self._is_first else steps
+            open_stage(record, self._replay, reads=reads, writes=steps)
+
+    def _steps_for(self, record: Record) -> int:
+        if self._protocol < Since.STAGED_REMOVAL or record.seq < self._salvaged:
+            return 1
+        return steps_for(record, self._replay, self.horizon.step_lines)
+
+    def _archived(self) -> Iterator[Line]:
+        """Iterate over the archived rows that have not been removed."""
+        rows = self._tables.ledger.rows_after(self.horizon.removed)
+        return takewhile(lambda row: row[:2] <= (self.horizon.seq, 0), rows)
+
+    def _remove_rows(self) -> None:
+        """Add the oldest rows to the opening balances, and delete them and what they finished."""
+        records, removed = self._replay_oldest()
+        references = [(text, record.seq) for record in records for text in _references(record)]
+        self._tables.ledger.remove(removed, references)
+        self.horizon = replace(
+            self.horizon,
+            removed=removed,
+            last_reservation=self._replay.last_ids[ReservationRow],
+            last_count=self._replay.last_ids[CountRow],
+        )
+
+    def _replay_oldest(self) -> tuple[list[Record], HistoryPosition]:
+        """Replay the records of this step. Return them and their end."""
+        records: list[Record] = []
+        end = self.horizon.removed
+        lines_left = self.horizon.step_lines
+        for row in self._archived():
+            if lines_left <= 0:
+                return records, end
+            record = _record_of(row)
+            if records and self._steps_for(record) > 1:
+                return records, end
+            lines_left -= sum([_lines_of(effect, self._replay) for effect in record.effects])
+            self._replay_record(record)
+            records.append(record)
+            end = row[:2]
+        return records, (self.horizon.seq, 0)
+
+    def _replay_record(self, record: Record) -> None:
+        """Replay a record, and delete the rows that it finished."""
+        replay: Replay = self._replay
+        if record.seq < self._salvaged:
+            # The balances already contain the record, so it is only replayed to find its rows.
+            replay = Replay(last_ids=replay.last_ids)
+        for finding in replay.add(record):
             # A string is an inconsistency, which remains in the balances for `verify` to find.
             if not isinstance(finding, str):
-                _delete(tables, finding)
-        records.append(record)
-        end = seq, number
-    return records, (horizon.seq, 0)
+                _delete(self._tables, finding)
+
+
+def _record_of(row: Line) -> Record:
+    seq, _, time_us, actor, body = row
+    return Record(seq, time_us, actor, decode_effects(seq, body))
+
+
+def _references(record: Record) -> list[str]:
+    texts = dict.fromkeys(effect.about.reference for effect in record.effects)
+    return [text for text in texts if text]
 
 
 def _lines_of(effect: Effect, replay: StoredReplay) -> int:

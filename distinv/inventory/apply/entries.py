@@ -355,7 +355,7 @@ class EntryApplier:
             later_us = time_us + _POSTPONE_US
             use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
         else:
-            remove_archived(self._tables, time_us)
+            remove_archived(self._tables, time_us, self.cluster_settings.protocol)
         self._executing = None
 
     def _begin_expiry(self, reservation: int) -> int:

@@ -19,7 +19,7 @@ from attrs import Factory, define
 
 from distinv._util.progress import tracked
 from distinv.inventory.database.contents import Database
-from distinv.inventory.database.opening import OpeningRows
+from distinv.inventory.database.opening import OpeningRows, Stage
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
@@ -347,8 +347,9 @@ class StoredReplay(Replay):
     """A replay that continues from the opening balances, and can write them back."""
 
     def __init__(self, database: Database, horizon: Horizon) -> None:
+        self.stage = Stage(database)
         self._rows: dict[str, OpeningRows[Any, Any]] = {
-            name: OpeningRows(database, name, *types) for name, types in OPENING_TYPES.items()
+            name: OpeningRows(self.stage, name, *types) for name, types in OPENING_TYPES.items()
         }
         super().__init__()
         self.last_ids[ReservationRow] = horizon.last_reservation
@@ -360,6 +361,7 @@ class StoredReplay(Replay):
         """Store the current state as the opening balances, in the open transaction."""
         for rows in self._rows.values():
             rows.write()
+        self.stage.save()
 
 
 OPENING_TYPES: dict[str, tuple[Any, type]] = {
