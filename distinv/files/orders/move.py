@@ -133,7 +133,7 @@ class Move:
         if row.about.occurred_at_us is not None:
             return row.about.occurred_at_us > self.time_us
         date, _, _ = row.day.partition("; ")
-        verdicts = set()
+        verdicts: set[bool] = set()
         for month_first in (False, True):
             if written := read_time(date, month_first=month_first):
                 verdicts.update(time_us > self.time_us for time_us in written.period())
