@@ -37,7 +37,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
-from distinv.inventory.protocol.ownership import LAYOUT_SKU, other_owner
+from distinv.inventory.protocol.ownership import other_owner
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -192,7 +192,7 @@ def _check_ownership(transaction: Transaction, sku: str) -> None:
     """Reject a new item that belongs to another partition, where its stock is kept and sold."""
     if transaction.protocol < Since.OWNED_ITEMS:
         return
-    record = transaction.tables.find_item(LAYOUT_SKU)
+    record = transaction.tables.layout_record()
     if record is None:
         return
     owner = other_owner(sku, record.row())

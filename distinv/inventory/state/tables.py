@@ -18,6 +18,7 @@ from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.table import CHECKSUM_MASK, Row
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.cells import (
@@ -83,7 +84,7 @@ class Tables:
         self._digested = [table for table in database.tables() if table.label]
         self._limits = limits
         self._items: dict[str, ItemCell | None] = {}
-        """Recently used items. None marks a deleted item whose row is still in the database."""
+        """Recently used items. None marks an absent item, whose row may not be deleted yet."""
         self._levels: _Levels = {}
         """Cache of recently used levels."""
         self._level_count = 0
@@ -130,6 +131,10 @@ class Tables:
         if cell is not None:
             self._items[cell.sku] = cell
         return cell
+
+    def layout_record(self) -> ItemCell | None:
+        """Return the partition's record. Its absence is cached too, because each new item asks."""
+        return self._items.setdefault(LAYOUT_SKU, self.find_item(LAYOUT_SKU))
 
     def item(self, sku: str) -> ItemCell:
         """Return an item's cell, or raise UnknownItem."""
