@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from distinv import Config, calls
+from distinv import Config, InventoryStore, calls
 from distinv._util.work import THIS_THREAD, report_work
 from distinv.inventory.apply import machine
 from distinv.runtime import driver, long_turns
@@ -71,3 +71,13 @@ def test_long_turns_send_once_per_heartbeat_and_keep_errors_from_the_store(
         turns.on_work()
     assert sent_at == [150_000, 200_000]
     assert isinstance(turns.failure, RuntimeError)
+
+
+def test_report_work_is_called_by_a_command_that_needs_no_sql(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    reports: list[None] = []
+    with InventoryStore(":memory:") as store:
+        monkeypatch.setattr(THIS_THREAD, "on_work", lambda: reports.append(None))
+        store.execute([calls.put_item("mug", name=f"Mug {number}") for number in range(500)])
+    assert len(reports) >= 5

@@ -6,10 +6,11 @@ the reply to the client.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
+from distinv._util.work import reporting_work
 from distinv.config import Limits
 from distinv.errors import NotFound, StoreDamaged
 from distinv.inventory.apply import archiving, holds, operations, reversals, sourcing, stocktake  # noqa: F401 (they fill APPLY)
@@ -20,6 +21,7 @@ from distinv.inventory.protocol.commands import (
     Command,
     Commit,
     Metadata,
+    Operation,
 )
 from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
@@ -153,8 +155,11 @@ class Execution:
                     return outcome
         limits = self._limits
         transaction = self._begin(command, actor)
+        to_apply: Iterable[Operation] = command.operations
+        if transaction.undoable:  # Only such a command can be large.
+            to_apply = reporting_work(to_apply)
         try:
-            for operation in command.operations:
+            for operation in to_apply:
                 transaction.operation_index += 1
                 if transaction.weight > 4 * limits.lines_per_command:
                     raise OperationRejected(Reason.TOO_MUCH_WORK)

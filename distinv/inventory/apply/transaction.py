@@ -14,6 +14,7 @@ from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
+from distinv._util.work import report_work
 from distinv.config import Limits
 from distinv.inventory.protocol.commands import Metadata, Operation
 from distinv.inventory.protocol.compatibility import in_protocol_2
@@ -81,6 +82,7 @@ class Transaction(msgspec.Struct):
     def undo(self) -> None:
         """Roll back every operation applied so far."""
         for function, arguments in reversed(self.undo_log):
+            report_work()
             function(*arguments)
         self.tables.thresholds.forget_crossed()
         self.tables.backorders.forget_touched()
@@ -132,6 +134,7 @@ class Transaction(msgspec.Struct):
             self.effects[-1] += (recounts, is_return)
 
     def _add_level_undo(self, shifts: Iterable[Shift]) -> None:
+        report_work()
         for shift in shifts:
             cell = shift[0]
             self.add_undo(
