@@ -80,7 +80,8 @@ class ReadOptions(TypedDict, total=False):
             be stale.
         min_seq: With `read="local"`, wait until the server has applied this seq. A seq that was
             lost in a restore raises `InvalidRequest`.
-        timeout: Seconds to wait for the result. The default is the client's timeout.
+        timeout: Seconds to wait for the result. The default is the client's timeout. If the client
+            was given none either, a long query waits for as long as its server reports progress.
     """
 
     read: Read

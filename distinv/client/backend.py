@@ -90,6 +90,7 @@ class ClientBackend(Backend):
         self.cluster_name = cluster_name
         self.claims = claims
         self.timeout_us = timing.client_deadline_us if timeout is None else span_us(timeout)
+        self.has_default_timeout = timeout is None
         self.attempts = Attempts(cluster_name, self.cluster_id)
         self.driver: ClientDriver | None = None
         self.endpoint: Endpoint | None = None
@@ -264,15 +265,17 @@ class ClientBackend(Backend):
     async def query(self, prepared: PreparedQuery[T]) -> T:
         return await self._query_until(prepared, *self.read_options(prepared))
 
-    def read_options(self, prepared: PreparedQuery[T]) -> tuple[int, bool, int]:
-        """Return a query's (deadline, linearizable, min_seq). Raises InvalidRequest."""
+    def read_options(self, prepared: PreparedQuery[T]) -> tuple[int, bool, int, bool]:
+        """Return a query's (deadline, linearizable, min_seq, may_extend). Raises InvalidRequest."""
         options = prepared.options
         read, min_seq = options.get("read", "linearizable"), options.get("min_seq")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         if min_seq is not None and (type(min_seq) is not int or not 0 <= min_seq < 1 << 63):
             raise InvalidRequest(f"min_seq must be a non-negative integer, not {min_seq!r}.")
-        return self.deadline(options.get("timeout")), read == "linearizable", min_seq or 0
+        timeout = options.get("timeout")
+        may_extend = timeout is None and self.has_default_timeout
+        return self.deadline(timeout), read == "linearizable", min_seq or 0, may_extend
 
     async def next_history(self, watch: Watch) -> History:
         """Return the next history rows.
@@ -307,6 +310,7 @@ class ClientBackend(Backend):
         deadline: int,
         linearizable: bool = True,
         min_seq: int = 0,
+        may_extend: bool = False,
         patience_us: int = 0,
     ) -> T:
         driver = self.require_driver()
@@ -319,6 +323,7 @@ class ClientBackend(Backend):
                 linearizable=linearizable,
                 min_seq=min_seq,
                 patience_us=patience_us,
+                may_extend=may_extend,
             )
         )
         assert completion.value is not None

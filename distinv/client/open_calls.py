@@ -73,10 +73,19 @@ class OpenCalls:
             return call.id
         heappush(self._deadlines, (call.deadline, call.id))
         if len(self._deadlines) > self._compact_at:
-            self._deadlines = [(item.deadline, item.id) for item in self.open.values()]
-            heapify(self._deadlines)
-            self._compact_at = 2 * len(self.open) + COMPACT_AT
+            self._rebuild_heap()
         return call.id
+
+    def postpone(self, call: OpenCall, deadline: int) -> None:
+        """Give a call a later deadline. The cost grows with the number of pending calls."""
+        call.deadline = deadline
+        self._latest = max(self._latest, deadline)
+        self._rebuild_heap()
+
+    def _rebuild_heap(self) -> None:
+        self._deadlines = [(item.deadline, item.id) for item in self.open.values()]
+        heapify(self._deadlines)
+        self._compact_at = 2 * len(self.open) + COMPACT_AT
 
     def finish(
         self,

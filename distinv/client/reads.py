@@ -63,6 +63,8 @@ class PendingRead(msgspec.Struct, eq=False):
     """The tuple (action, server, confirmed, name) for an admin request, or None for a read."""
     patience_us: int = 0
     """Time that the server may wait for new changes before it responds."""
+    may_extend: bool = False
+    """Whether the deadline is only the default one, and moves while a server reports progress."""
     begun: bool = False
     """Whether a leader may have started to process the request.
 
@@ -148,11 +150,14 @@ class Reads:
         deadline: int,
         admin: tuple[str, int, bool, str] | None = None,
         patience_us: int = 0,
+        may_extend: bool = False,
     ) -> int:
         """Queue a read or an admin request, and return its id. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
             raise Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
-        read = PendingRead(linearizable, min_seq, body, deadline, self, 0, admin, patience_us)
+        read = PendingRead(
+            linearizable, min_seq, body, deadline, self, 0, admin, patience_us, may_extend
+        )
         call = self._calls.enter(read)
         if patience_us:
             self.long_polls += 1
@@ -237,6 +242,16 @@ class Reads:
         if read is not None:
             self._drop(read).backoff.failures = 0
             self._calls.finish(read.id, message.result)
+
+    def on_progress(self, number: int, now: int) -> None:
+        """Keep waiting for a read that a server is working on. A retry would start from nothing."""
+        read = self.open.get(number)
+        if read is None:
+            return
+        read.sent_at = now
+        timeout_us = self._timing.client_deadline_us
+        if read.may_extend and read.deadline - now < timeout_us // 2:
+            self._calls.postpone(read, now + timeout_us)
 
     def failed(self, message: QueryFailed, now: int) -> None:
         for queue in self._queues:

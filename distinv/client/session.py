@@ -76,15 +76,19 @@ class ClientSession:
         linearizable: bool = True,
         min_seq: int = 0,
         patience_us: int = 0,
+        may_extend: bool = False,
     ) -> int:
         """Submit a read. The value of its completion is the encoded result.
 
         Reads may complete in any order. If `linearizable` is false, a single server answers from
         its own state once that state has reached `min_seq`. `patience_us` is how long the server
-        may wait for new changes before it responds. Raises Overloaded.
+        may wait for new changes before it responds. With `may_extend`, the deadline moves while a
+        server reports progress. Raises Overloaded.
         """
         self.router.wake(now)
-        return self._reads.submit(query, linearizable, min_seq, deadline, patience_us=patience_us)
+        return self._reads.submit(
+            query, linearizable, min_seq, deadline, patience_us=patience_us, may_extend=may_extend
+        )
 
     def admin_request(
         self,

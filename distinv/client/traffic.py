@@ -33,6 +33,7 @@ from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.mark import BEGINNING
 from distinv.wire.messages import (
     BUSY_PONG,
+    IN_PROGRESS,
     Answer,
     Beacon,
     ClusterDissolved,
@@ -402,6 +403,11 @@ class Traffic:
         )
 
     def _on_query_failed(self, server: Server, message: QueryFailed, now: int) -> None:
+        if message.reason == IN_PROGRESS:
+            self.reads.on_progress(message.number, now)
+            if message.number in self.polls.open:
+                self.polls.on_busy(server.node, now)
+            return
         if not message.number and server.node == self.router.current:
             self.history.on_failed(message.reason, now)
         self.reads.failed(message, now)

@@ -50,7 +50,7 @@ class Workers:
             return await self.run(job.run, abandon=True)
         with closing(job.steps):
             while await self._run_slice(job.steps):
-                pass
+                job.on_progress(monotonic_us())
         return job.run()
 
     async def _run_slice(self, steps: Steps[None]) -> bool:

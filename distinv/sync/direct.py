@@ -73,11 +73,16 @@ class DirectCalls:
         """Run a query and return its result, on this thread if the session is free."""
         lender = self.loop.free_lender()
         if lender is not None:
-            deadline, linearizable, min_seq = self.backend.read_options(prepared)
+            deadline, linearizable, min_seq, may_extend = self.backend.read_options(prepared)
             body = prepared.encode()
             loan = Loan(
                 lambda session, now: session.query(
-                    body, now, deadline, linearizable=linearizable, min_seq=min_seq
+                    body,
+                    now,
+                    deadline,
+                    linearizable=linearizable,
+                    min_seq=min_seq,
+                    may_extend=may_extend,
                 )
             )
             completion = self._complete(lender, loan)

@@ -555,6 +555,10 @@ class Answer(_Message, frozen=True, tag=56):
     """How far the server has applied the log. See `Reply.mark`."""
 
 
+IN_PROGRESS = "in_progress"
+"""The reason in a `QueryFailed` that is no failure: the server is working, and will answer."""
+
+
 class QueryFailed(_Message, frozen=True, tag=57):
     number: Number
     reason: Text

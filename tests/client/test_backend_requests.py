@@ -125,7 +125,12 @@ async def test_running_watch_long_polls_any_server_and_pauses_between_failures(b
     watch.answered, watch.query = True, query
     driver.answers = [NoServer(), NoServer(), "history"]
     assert await backend.next_history(watch) == "history"
-    assert driver.options[-1] == {"linearizable": False, "min_seq": 0, "patience_us": SECOND}
+    assert driver.options[-1] == {
+        "linearizable": False,
+        "min_seq": 0,
+        "patience_us": SECOND,
+        "may_extend": False,
+    }
     assert anyio.current_time() == pytest.approx(2 * RETRY_AFTER)
 
 
@@ -198,3 +203,10 @@ async def test_call_is_not_sent_if_its_timeout_could_never_expire(backend, drive
     with pytest.raises(ConfigError, match="clock"):
         await backend.query(query())
     assert driver.asked == []
+
+
+async def test_read_may_outlast_only_a_timeout_that_nobody_has_chosen(backend):
+    with_timeout = ClientBackend(str(uuid4()), None, Timing(), 5, None)
+    assert backend.read_options(query())[-1]
+    assert not backend.read_options(query(timeout=5))[-1]
+    assert not with_timeout.read_options(query())[-1]

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from client_script import serving, swallow_reads
 from client_world import MILLISECOND, SECOND, FakeServer, World
 
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest, NoLeader
-from distinv.wire.messages import Message, Query, QueryFailed
+from distinv.wire.messages import IN_PROGRESS, Message, Query, QueryFailed
 
 
 def test_read_is_retried_on_new_leader() -> None:
@@ -157,3 +158,37 @@ def test_invalid_read_raises_invalid_request() -> None:
     (end,) = world.answer(world.query(b"q"))
     assert isinstance(end.error, InvalidRequest)
     assert str(end.error) == "why"
+
+
+def report_progress(world: World, server: FakeServer, call: int, seconds: int) -> None:
+    for _ in range(5 * seconds):
+        world.run_for(200 * MILLISECOND)
+        for client in server.clients:
+            server.send(client, QueryFailed(call, IN_PROGRESS, "", 0, None))
+
+
+@pytest.mark.parametrize("may_extend", [True, False])
+def test_read_in_progress_stays_on_its_server_and_outlasts_only_a_default_timeout(
+    may_extend: bool,
+) -> None:
+    world = World(2)
+    world.answer(world.query(b"0"))
+    for server in world.servers:
+        server.intercept = swallow_reads
+    call = world.client.query(b"q", world.now, world.now + 10 * SECOND, may_extend=may_extend)
+    report_progress(world, world.servers[0], call, seconds=14)
+    assert [len(server.received_of_type(Query)) for server in world.servers] == [2, 0]
+    assert (call not in world.completions) == may_extend
+    (end,) = world.answer(call, seconds=10)
+    assert end.error is not None
+
+
+def test_extended_read_does_not_delay_the_timeout_of_a_later_call() -> None:
+    world = World()
+    world.answer(world.query(b"0"))
+    world.servers[0].intercept = swallow_reads
+    deadline = world.now + SECOND
+    first, second = [world.client.query(b"q", world.now, deadline, may_extend=True) for _ in "ab"]
+    report_progress(world, world.servers[0], first, seconds=2)
+    assert first not in world.completions
+    assert second in world.completions

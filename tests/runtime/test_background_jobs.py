@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import count
 from typing import Any
 
-from distinv.server.background_jobs import BackgroundJobs
+import anyio
+import pytest
+
+from distinv._util.steps import Steps, Stepwise
+from distinv.runtime import workers
+from distinv.server.background_jobs import RUNNING_MAX, BackgroundJobs
 
 
 def noting(answers: list[tuple[str, Any, int]], who: str) -> Callable[[Any, int], None]:
@@ -56,3 +62,45 @@ def test_job_requests_over_the_limit_are_rejected() -> None:
     (job,) = jobs.take(lambda kind: lambda: None)
     job.finish(job.run(), 1)
     assert jobs.request(b"digest", lambda result, now: None)
+
+
+def test_jobs_beyond_the_maximum_wait_and_hear_of_the_progress_of_the_others() -> None:
+    jobs = BackgroundJobs(limit=10)
+    reports: list[int] = []
+    for kind in range(RUNNING_MAX):
+        jobs.request(bytes(kind), noting([], ""))
+    jobs.request(b"last", noting([], ""), reports.append)
+    first, *_ = jobs.take(lambda kind: lambda: kind)
+    for now in (1, 2, 200_000):
+        first.on_progress(now)
+    assert reports == [1, 200_000]
+    assert jobs.take(lambda kind: lambda: kind) == []
+    first.finish(None, 200_000)
+    assert [job.run() for job in jobs.take(lambda kind: lambda: kind)] == [b"last"]
+
+
+@pytest.mark.anyio
+async def test_stepwise_jobs_finish_and_let_a_busy_loop_run_between_all_slices(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(workers, "monotonic_us", count(0, workers.SLICE_MAX_US).__next__)
+    events: list[str] = []
+    reports: list[int] = []
+
+    def work() -> Steps[None]:
+        for _ in range(5):
+            events.append("step")
+            yield
+
+    jobs = BackgroundJobs(limit=10)
+    for kind in (b"a", b"b", b"c"):
+        jobs.request(kind, noting([], ""), reports.append)
+    pool = workers.Workers(inline=False, poll_us=1)
+    async with anyio.create_task_group() as group:
+        for job in jobs.take(lambda kind: Stepwise(work())):
+            group.start_soon(pool.complete, job)
+        while events.count("step") < 15:
+            events.append("sale")
+            await anyio.lowlevel.checkpoint()
+    assert "step step" not in " ".join(events)
+    assert reports

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 
@@ -248,6 +249,7 @@ class Control:
             self._send(client, status, now)
 
         wanted = message.digest and may_read()
+        on_progress = partial(self._client_handler.reads.report_progress, client, message.number)
         # The digest is also omitted if too many requests are already waiting for it.
-        if not wanted or not self._client_handler.jobs.request(_DIGEST, answer):
+        if not wanted or not self._client_handler.jobs.request(_DIGEST, answer, on_progress):
             answer(None, now)

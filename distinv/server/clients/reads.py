@@ -7,6 +7,7 @@ for its `min_seq`. Permissions are checked again when the response is sent.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
+from functools import partial
 
 from attrs import define
 
@@ -16,7 +17,8 @@ from distinv.errors import InvalidRequest, StorageError, StoreDamaged, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.clients.permissions import Permissions
 from distinv.server.context import Context
-from distinv.wire.messages import Answer, Message, Query, QueryFailed
+from distinv.wire.messages import IN_PROGRESS, Answer, Message, Query, QueryFailed
+from distinv.wire.versions import Since
 
 _NO_CLIENT = NodeId(0)
 
@@ -231,5 +233,13 @@ class ClientReads:
             elif not self._denies(client, read.query, read.claims):
                 self._reply(client, read.query, result)
 
-        if not self._jobs.request(read.query.query, answer):
+        on_progress = partial(self.report_progress, client, read.query.number)
+        if not self._jobs.request(read.query.query, answer, on_progress):
             self._fail(client, read.query, "overloaded")
+
+    def report_progress(self, client: NodeId, number: int, now: int) -> None:
+        """Tell a client to keep waiting for the answer to a request, instead of starting over."""
+        if self.is_withdrawn:
+            return
+        if self._context.endpoint.protocol_of(client) >= Since.PROGRESS_REPORTS:
+            self._context.send(client, QueryFailed(number, IN_PROGRESS, "", 0, None), now)

@@ -1,0 +1,35 @@
+"""A server's messages to a client whose query runs in the background."""
+
+import pytest
+from test_credential_holders import asked_by_the_till
+
+from distinv.api import query_builders
+from distinv.wire.messages import IN_PROGRESS, Query, QueryFailed, StatusRequest
+
+DIGEST = Query(1, False, 0, query_builders.digest().encode())
+
+
+def reasons(sent):
+    return [message.reason for message in sent if type(message) is QueryFailed]
+
+
+@pytest.mark.parametrize("message", [DIGEST, StatusRequest(1, True)])
+@pytest.mark.parametrize(("protocol", "expected"), [(4, []), (5, [IN_PROGRESS])])
+def test_progress_is_reported_only_to_clients_that_understand_it(message, protocol, expected):
+    server, sent = asked_by_the_till(message)
+    server.engine.endpoint.protocol_of = lambda peer: protocol
+    for job in server.engine.end_turn(20_000).jobs:
+        job.on_progress(30_000)
+    assert reasons(sent) == expected
+
+
+def test_result_of_a_job_that_began_during_a_repair_is_not_sent():
+    server, sent = asked_by_the_till(DIGEST)
+    reads = server.engine.client_handler.reads
+    reads.withdraw(True)
+    jobs = server.engine.end_turn(20_000).jobs
+    reads.withdraw(False)
+    for job in jobs:
+        job.finish(job.run(), 30_000)
+    server.engine.end_turn(30_000)
+    assert reasons(sent) in (["no_leader"], ["no_quorum"])
