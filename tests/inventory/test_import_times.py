@@ -217,6 +217,7 @@ def test_long_sheet_is_checked_or_warns(shop, is_busy, monkeypatch, warnings):
     rows = [{"sku": sku, "on_hand": 20, "Counted at": MORNING} for sku in (*skus, "MUG")]
     if is_busy:
         monkeypatch.setattr(sheets, "_PAGES_FOR_RECENT", 0)
+        monkeypatch.setattr(sheets, "_SINGLE_LEVELS", 0)
         assert (shop.load("count", *rows).applied, len(warnings())) == (31, 1)
     else:
         assert "line 32" in shop.question("count", *rows).text

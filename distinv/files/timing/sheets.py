@@ -7,23 +7,29 @@ figures tell the cases apart: they agree either with the books at their time, or
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
+from math import ceil
 
 from attrs import define
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.errors import NotFound
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
 from distinv.files.timing.spellings import Period
 from distinv.inventory.protocol.history import COUNT
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LedgerEntry, datetime_of
 
 _PAGES_FOR_RECENT = 10
 _PAGES_FOR_OLD = 1
 """The ledger pages to read. Old dates are rarely those of a count, and reach back indefinitely."""
+_LEVELS_PER_PAGE = 500
+"""Importing this many levels costs a few times as much as reading a page of the ledger."""
 _LIMITS_FOR_RECENT = (1, 20, 1000)
 _LIMITS_FOR_OLD = (1, 20)
 """The sizes of the pages for one level. Often, its newest entry is the only one needed."""
@@ -125,20 +131,14 @@ class SheetCheck:
         levels = await self._backend.run_blocking(partial(self._levels, times, end_us))
         is_recent = times.are_recent(end_us)
         reads_far = is_recent and not self._is_brief
-        unread = list(levels.values())
-        if len(levels) > _SINGLE_LEVELS:
-            if await self._read(levels, _PAGES_FOR_RECENT if reads_far else _PAGES_FOR_OLD):
-                unread = []
-            else:  # A sample of the levels that those pages lack may still show a change.
-                self.is_incomplete |= is_recent
-                unread = [level for level in unread if level.on_hand is None]
-                if is_recent and _lead_of_current(levels.values()) > _SINGLE_LEVELS:
-                    unread = []  # The sample could not change the vote.
-        for level in unread[:_SINGLE_LEVELS]:
-            if not await self._read_level(
-                level, _LIMITS_FOR_RECENT if reads_far else _LIMITS_FOR_OLD
-            ):
-                self.is_incomplete |= is_recent
+        limits = _LIMITS_FOR_RECENT if reads_far else _LIMITS_FOR_OLD
+        if len(levels) <= _SINGLE_LEVELS:
+            for level in levels.values():
+                if not await self._read_level(level, limits):
+                    self.is_incomplete |= is_recent
+        elif not await self._read(levels, _PAGES_FOR_RECENT if reads_far else _PAGES_FOR_OLD):
+            self.is_incomplete |= is_recent
+            await self._read_sample(list(levels.values()), limits, is_recent=is_recent)
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
 
     def _levels(self, times: LineTimes, end_us: int) -> dict[Key, _Level]:
@@ -156,6 +156,39 @@ class SheetCheck:
             if key in levels:
                 levels[key].figure += row.quantity
         return levels
+
+    async def _read_sample(
+        self, levels: list[_Level], limits: Iterable[int], *, is_recent: bool
+    ) -> None:
+        """Read some of the levels that the latest entries lack, while they can change the vote."""
+        lead = _lead_of_current(levels)
+        unread = [level for level in levels if level.on_hand is None]
+        if is_recent and not self._is_brief and abs(lead) <= _SINGLE_LEVELS:
+            unread = await self._last_changed_first(unread)
+        sample = unread[:_SINGLE_LEVELS]
+        for done, level in enumerate(sample):
+            if is_recent and abs(lead) > len(sample) - done:
+                return
+            await self._read_level(level, limits)
+            lead += _lead_of_current([level])
+
+    async def _last_changed_first(self, levels: list[_Level]) -> list[_Level]:
+        """Sort levels so that a sample finds even a single one that has changed since its time."""
+        if len(levels) <= _SINGLE_LEVELS:
+            return levels
+        keys = [key_of(level.row) for level in levels[: LIMITS.lines_per_command]]
+        versions: dict[Key, int] = {}
+        with suppress(NotFound):  # The file may name a new location.
+            query = query_builders.level_rows(await self._known(keys))
+            for row in await self._backend.query(query):
+                versions[row.sku, row.location] = row.version
+        return sorted(levels, key=lambda level: versions.get(key_of(level.row), 0), reverse=True)
+
+    async def _known(self, keys: list[Key]) -> list[Key]:
+        """Leave out the new and the mistyped items, which would make a query for levels fail."""
+        answer = await self._backend.query(query_builders.unknown([sku for sku, _ in keys]))
+        unknown = set(answer.skus)
+        return [(sku, location) for sku, location in keys if sku not in unknown]
 
     async def _read_level(self, level: _Level, limits: Iterable[int]) -> bool:
         """Read one level's entries back to its time. Return False if these pages are too few."""
@@ -175,11 +208,16 @@ class SheetCheck:
         return False
 
     async def _read(self, levels: dict[Key, _Level], pages_max: int) -> bool:
-        """Read the ledger back to the earliest time. Return False if that takes too many pages."""
+        """Read the ledger back to the earliest time. Return False if that takes too many pages.
+
+        The cost must follow the sheet, and not the day's sales. So `pages_max` is used up only for
+        a long sheet, or if older entries could still show that the figures are outdated.
+        """
+        pages_due = ceil(len(levels) / _LEVELS_PER_PAGE)
         earliest = datetime_of(min(level.period.start_us for level in levels.values()))
         # `since` would be rejected if that time is archived.
         pages = paging.pages(self._backend, partial(query_builders.ledger, newest_first=True))
-        for _ in range(pages_max):
+        for pages_read in range(1, pages_max + 1):
             page = await anext(pages)
             for entry in page:
                 if level := levels.get((entry.sku, entry.location)):
@@ -188,7 +226,19 @@ class SheetCheck:
                 return True
             if page.next is None or any(entry.at <= earliest for entry in page):
                 return True
+            if pages_read >= pages_due and not _is_vote_open(levels.values()):
+                break
         return False
+
+
+def _is_vote_open(levels: Iterable[_Level]) -> bool:
+    """Return whether the levels that fit neither time so far could overturn the other votes.
+
+    A level fits its earlier books only once all its later movements have been read.
+    """
+    affected = [level for level in levels if level.is_affected]
+    undecided = [level for level in affected if not level.fits_now and not level.fits_then]
+    return 0 < _lead_of_current(affected) <= len(undecided)
 
 
 def _lead_of_current(levels: Iterable[_Level]) -> int:
