@@ -116,7 +116,7 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
         """
         decoded = queries.decode_query_result(answer)
         if isinstance(decoded, queries.Failure):
-            if decoded.message == UNKNOWN_QUERY:
+            if _is_unknown_to_server(self.query, decoded):
                 raise VersionMismatch(UPGRADE_SERVERS)
             error = class_of(decoded.code)(decoded.message)
             raise with_reason(error, decoded.reason, decoded.values)
@@ -531,6 +531,8 @@ def list_uncounted(
     prefix: str = "",
     after: Cursor | None = None,
     limit: int = 100,
+    *,
+    since: datetime | None = None,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Page[Level]]:
     """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
@@ -540,13 +542,21 @@ def list_uncounted(
         prefix: List only SKUs that start with this prefix.
         after: Start after this cursor, which is the previous page's `next` or a SKU.
         limit: Maximum number of levels in the page, up to 1,000.
+        since: Also leave out the levels that were counted at or after this time, in an open or
+            applied stocktake or by `set_on_hand` with the reason "count". Use it if several
+            stocktakes share a location.
         **options: See `ReadOptions`.
 
     Raises:
         UnknownCount: The stocktake does not exist.
+        VersionMismatch: `since` is set, and the server is older than release 0.5.
     """
     cursor = None if after is None else level_cursor(after)
     query = queries.UncountedQuery(id_of(count), text(prefix), cursor, exact_int(limit))
+    if since is not None:
+        query = queries.UncountedSinceQuery(
+            query.count, query.prefix, query.after, query.limit, time_us_of(since)
+        )
     return _prepare_page(
         query, options, lambda page: [level_of(row, page.seq) for row in page.levels]
     )
@@ -668,6 +678,15 @@ def _prepare(
 ) -> PreparedQuery[T]:
     query.check(LIMITS)
     return PreparedQuery(query, read, options and checked(options))
+
+
+def _is_unknown_to_server(query: queries.Query, failure: queries.Failure) -> bool:
+    """Return whether a query failed because it is newer than the server."""
+    if failure.message == UNKNOWN_QUERY:
+        return True
+    # Releases 0.3 and 0.4 give no code for this, and use the same words for a malformed query.
+    is_new = isinstance(query, queries.UncountedSinceQuery)
+    return is_new and failure.message == "The request is not a valid query."
 
 
 def _prepare_page(

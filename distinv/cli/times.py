@@ -36,6 +36,11 @@ def seq_or_closing_time(text: str) -> int | datetime:
     return _seq_or_time(text, DAY_END)
 
 
+def opening_time(text: str) -> datetime:
+    """Parse an ISO 8601 time. A date alone means the start of that day."""
+    return _time(text, DAY_START, "not a time")
+
+
 def exact_time(text: str) -> datetime:
     """Parse an ISO 8601 time that includes the time of day.
 

@@ -1702,6 +1702,7 @@ class AsyncMethods:
         after: Cursor | None = None,
         limit: int = 100,
         *,
+        since: datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1716,14 +1717,20 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of levels in the page, up to 1,000.
+            since: Also leave out the levels that were counted at or after this time, in an open or
+                applied stocktake or by `set_on_hand` with the reason "count". Use it if several
+                stocktakes share a location.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
+            VersionMismatch: `since` is set, and the server is older than release 0.5.
         """
         given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
-            lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
+            lambda after: query_builders.list_uncounted(
+                count, prefix, after, limit, since=since, **given
+            ),
             cursor_of(after),
         )
 
@@ -1732,6 +1739,7 @@ class AsyncMethods:
         count: int | Count,
         prefix: str = "",
         *,
+        since: datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1745,17 +1753,21 @@ class AsyncMethods:
         Args:
             count: The stocktake or its id.
             prefix: List only SKUs that start with this prefix.
+            since: Also leave out the levels that were counted at or after this time, in an open or
+                applied stocktake or by `set_on_hand` with the reason "count". Use it if several
+                stocktakes share a location.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
+            VersionMismatch: `since` is set, and the server is older than release 0.5.
         """
         given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)
         return paging.rows(
             self._backend,
             lambda after, limit: query_builders.list_uncounted(
-                count, prefix, after, limit, **given
+                count, prefix, after, limit, since=since, **given
             ),
         )
 

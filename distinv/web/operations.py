@@ -59,6 +59,7 @@ from distinv.web.requests import (
     PagedQuery,
     ReadQuery,
     ReservationListing,
+    UncountedListing,
     arguments_of,
     body_of,
     call_of,
@@ -511,7 +512,7 @@ command("POST", "/counts/{id}/apply", calls.apply_count)
 command("POST", "/counts/{id}/discard", calls.discard_count)
 query("/counts", query_builders.list_counts, PagedQuery)
 query("/counts/{id}", query_builders.get_count, ReadQuery)
-query("/counts/{id}/uncounted", query_builders.list_uncounted, Listing)
+query("/counts/{id}/uncounted", query_builders.list_uncounted, UncountedListing)
 
 
 # --- history --------------------------------------------------------------------------------------

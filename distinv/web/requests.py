@@ -254,6 +254,10 @@ class LevelListing(Listing):
     at: str | None = None
 
 
+class UncountedListing(Listing):
+    since: Annotated[str | None, msgspec.Meta(description="An ISO 8601 time with a zone.")] = None
+
+
 class BasketQuery(ReadQuery):
     sku: list[str]
     location: str = MAIN

@@ -81,7 +81,7 @@ def words_for(action, number):
         return action.option_strings[:1]
     if action.choices:
         value = next(each for each in action.choices if each != action.default)
-    elif action.dest == "occurred_at":
+    elif action.dest in ("occurred_at", "since"):
         value = f"2026-01-0{number}T08:00"
     else:
         value = f"A={number}" if "=" in (action.metavar or "") else str(number)

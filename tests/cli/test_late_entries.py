@@ -86,6 +86,9 @@ def test_lines_are_added_to_removed_and_listed_as_uncounted(shop: CommandLine) -
     assert [level["sku"] for level in left] == ["shelf-2"]
     shop("count", "apply", number)
     assert (on_hand(shop, "shelf-1"), on_hand(shop, "shelf-2")) == (9, 10)
+    second = str(shop("count", "open", "--json").json["id"])
+    left = shop("count", "uncounted", second, "--prefix=shelf-", "--since=2020-01-31", "--json")
+    assert [level["sku"] for level in left.json["levels"]] == ["shelf-2"]
 
 
 def test_stocktake_below_zero_does_not_blame_reservations(shop: CommandLine) -> None:

@@ -28,7 +28,11 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {"queries.LatestCounts", "queries.LatestCountsQuery"}
+UNRELEASED: set[str] = {
+    "queries.LatestCounts",
+    "queries.LatestCountsQuery",
+    "queries.UncountedSinceQuery",
+}
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {

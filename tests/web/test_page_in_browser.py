@@ -337,6 +337,9 @@ def test_time_of_a_count_is_in_the_time_zone_of_the_browser(shop, browser):
         )
         page.get_by_role("link", name="Not counted yet").click()
         page.wait_for_url("**show=uncounted")
+        page.get_by_label("Not counted since").fill("2020-07-01T06:00")
+        page.get_by_role("button", name="Update the list").click()
+        page.wait_for_url("**since=2020-07-01T06%3A00-02%3A30")
         page.get_by_label("Barcode or SKU").press_sequentially("MUG\n")
         expect(page.locator("#last .large")).to_have_text("1")
     assert shop.client.get_count(count).lines[0].expected == 0

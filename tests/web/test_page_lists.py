@@ -354,6 +354,21 @@ async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     assert await counted(shop) == {}, "a count of 0 would write off the stock"
 
 
+async def test_items_of_another_stocktake_are_left_out_since_a_time(shop):
+    await shop.client.open_count()
+    await shop.client.receive({"FLOUR": 500})
+    await shop.client.record_count(await shop.client.open_count(), {"MUG": 5})
+    query = "show=uncounted&since=2000-01-01T08:00"
+    assert keys(await shop.text(f"{COUNT}&{query}")) == ["FLOUR"]
+    assert [row["SKU"] for row in await download(shop, "stocktake", f"id=1&{query}")] == ["FLOUR"]
+    assert "since=2000" in await shop.text(f"{COUNT}&since=2000-01-01T08:00")
+    none_found = await shop.post(f"{COUNT}&{query}&sku=FLOUR", action="none")
+    assert "Every item with stock" in await shop.text(none_found.headers["location"])
+    mistyped = await shop.text(f"{COUNT}&show=uncounted&since=Monday")
+    assert "unambiguous date" in mistyped
+    assert keys(mistyped) == []
+
+
 async def test_uncounted_items_can_be_counted_as_none(shop):
     path = f"{COUNT}&show=uncounted"
     await shop.client.open_count()

@@ -229,6 +229,14 @@ async def test_stocktake_lines_can_be_added_to_removed_and_superseded(call):
     assert (await call("POST", "/counts/1/apply")).json["superseded"] == [line]
 
 
+async def test_uncounted_since_takes_only_a_time(call):
+    await call("POST", "/counts")
+    await call("POST", "/counts")
+    await call("POST", "/counts/1/record", mugs(4))
+    assert (await call("GET", "/counts/2/uncounted?since=2000-01-01T00:00Z")).json["items"] == []
+    assert "time" in (await call("GET", "/counts/2/uncounted?since=5")).json["detail"]
+
+
 async def test_uncounted_levels_are_paginated(call):
     await call("PUT", "/items/CUP", {})
     await call("POST", "/receive", {"lines": {"CUP": 1}})

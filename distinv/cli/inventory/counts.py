@@ -11,7 +11,7 @@ from distinv.cli.inventory.handlers import call, lists, sends
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_receipt
 from distinv.cli.options import Commands, add_client, count, whole
 from distinv.cli.output import show_lines
-from distinv.cli.times import exact_time
+from distinv.cli.times import exact_time, opening_time
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
@@ -82,6 +82,13 @@ def add_to(commands: Commands) -> None:
     )
     _add_id(uncounted)
     uncounted.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
+    uncounted.add_argument(
+        "--since",
+        metavar="TIME",
+        type=opening_time,
+        help="leave out items that have any count since this time, as in another stocktake; a "
+        "date such as 2026-01-31 means the start of that day",
+    )
     add_limit(uncounted)
     add_local(uncounted)
     listed = add_command(

@@ -386,6 +386,17 @@ class LatestCountsQuery(LevelsQuery, frozen=True, tag=22):
         LevelsQuery.check(self, limits)
 
 
+@query(right="read", routing=QueryRouting.REJECTED)
+class UncountedSinceQuery(UncountedQuery, frozen=True, tag=24):
+    """`UncountedQuery`, without the levels that have any count at or after a time."""
+
+    since_us: int
+
+    def check(self, limits: Limits) -> None:
+        UncountedQuery.check(self, limits)
+        _check_signed("since", self.since_us)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
 from typing import Any
 
@@ -69,6 +69,7 @@ from distinv.inventory.protocol.queries import (
     ResolveQuery,
     SurplusQuery,
     UncountedQuery,
+    UncountedSinceQuery,
     Unknown,
     UnknownNamesQuery,
 )
@@ -89,6 +90,7 @@ from distinv.inventory.state.listing import (
 from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
+from distinv.inventory.state.recent_counts import RecentCounts
 from distinv.inventory.state.tables import Tables
 
 
@@ -248,10 +250,15 @@ class Reader:
         (count,) = self.counts(CountsQuery(query.count)).counts
         counted = {line.sku for line in count.lines}
         most = self._limits.page_rows
+        recent: Container[str] = ()
+        if isinstance(query, UncountedSinceQuery):
+            recent = RecentCounts(self._tables, count.location, query.since_us)
+            most = min(most, recent.levels_per_page)
         page = self.level_list(
             LevelListQuery(query.prefix, count.location, None, query.after, most)
         )
         rows = [row for row in page.levels if row.on_hand and row.sku not in counted]
+        rows = [row for row in rows if row.sku not in recent]
         if len(rows) <= query.limit:
             return Levels(self.seq, tuple(rows), page.next)
         return Levels(
@@ -442,6 +449,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     AvailableQuery: Reader.available,
     SurplusQuery: Reader.available,
     UncountedQuery: Reader.uncounted,
+    UncountedSinceQuery: Reader.uncounted,
     PastLevelQuery: Reader.past_level,
     PastLevelListQuery: Reader.past_level_list,
     LedgerQuery: Reader.ledger,

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
 from starlette.responses import Response
 
+from distinv._util.times import parse_time
 from distinv.client.attempts import is_unsupported
-from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion
+from distinv.errors import (
+    DistinvError,
+    InvalidRequest,
+    OutcomeUnknown,
+    StaleVersion,
+    VersionMismatch,
+)
 from distinv.model import MAIN, Count, CountLine, Item
 from distinv.web.page import counting, queued
 from distinv.web.page.language import FormError
@@ -34,6 +42,16 @@ class Total(NamedTuple):
     """A substitute item with that unit, and the scale of the two sums."""
     surplus: int
     shortfall: int
+
+
+class Uncounted(NamedTuple):
+    """The items that remain to be counted."""
+
+    skus: list[str] | None
+    """None if the list was not read."""
+    since: datetime | None = None
+    problem: str = ""
+    """Why `since` cannot be used. An error status would make a recorded scan look refused."""
 
 
 def routes() -> list[PageRoute]:
@@ -70,8 +88,10 @@ async def stocktake(
     if show == "review":
         # The review has no live updates, so that it cannot change just before a click.
         visit.stop_if_unchanged(None)
-    elif show == "uncounted":
-        visit.stop_if_unchanged(copy.position)  # Any movement can change which items have stock.
+    elif show == "uncounted" and not visit.query.get("since"):
+        # Any movement can change which items have stock. With `since`, the list comes from the
+        # servers, and is too costly to read again after every sale.
+        visit.stop_if_unchanged(copy.position)
     else:
         visit.stop_if_unchanged(copy.counted_at)
     try:
@@ -82,12 +102,12 @@ async def stocktake(
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     may_count = count.state == "open" and visit.may("count", [count.location])
     differences = [line for line in count.lines if line.variance and not line.superseded]
-    uncounted = _uncounted(visit, count)
+    uncounted = await _uncounted(visit, count)
     rows: list[CountLine] | list[str]
     if show == "review" and may_count:
         rows = differences
     elif show == "uncounted" and count.state == "open":
-        rows = uncounted
+        rows = uncounted.skus or []
     else:
         show = ""
         rows = _differences_first(count)
@@ -103,7 +123,7 @@ async def stocktake(
         rows=rows[(page - 1) * ROWS : page * ROWS],
         page=page,
         pages=pages,
-        uncounted=len(uncounted),
+        uncounted=uncounted,
         differences=len(differences),
         totals=_totals(visit, differences),
         last=next((line for line in count.lines if line.sku == visit.query.get("last")), None),
@@ -198,8 +218,8 @@ async def table(visit: Visit) -> Table:
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     headings = [_("SKU"), _("Name"), _("Unit"), _("Location"), _("Expected"), _("Counted")]
 
-    def uncounted() -> Iterator[Row]:
-        for item in map(visit.item, _uncounted(visit, count)):
+    def blank(skus: list[str]) -> Iterator[Row]:
+        for item in map(visit.item, skus):
             on_hand = item.from_units(copy.level(item.sku, count.location).on_hand)
             yield item.sku, item.name, item.unit, count.location, on_hand, None
 
@@ -211,7 +231,11 @@ async def table(visit: Visit) -> Table:
             yield item.sku, item.name, item.unit, count.location, *amounts, difference
 
     if visit.query.get("show") == "uncounted":
-        return Table(f"stocktake-{count.id}-uncounted", headings, cooperatively(uncounted()))
+        uncounted = await _uncounted(visit, count)
+        if uncounted.skus is None:
+            raise FormError(uncounted.problem)
+        rows = cooperatively(blank(uncounted.skus))
+        return Table(f"stocktake-{count.id}-uncounted", headings, rows)
     return Table(f"stocktake-{count.id}", [*headings, _("Difference")], cooperatively(counted()))
 
 
@@ -219,12 +243,31 @@ def _differences_first(count: Count) -> list[CountLine]:
     return sorted(count.lines, key=lambda line: line.superseded or not line.variance)
 
 
-def _uncounted(visit: Visit, count: Count) -> list[str]:
+async def _uncounted(visit: Visit, count: Count) -> Uncounted:
     """Return the SKUs that have stock at an open stocktake's location, but no line."""
     if count.state != "open":
-        return []
+        return Uncounted([])
+    if visit.query.get("since"):
+        return await _uncounted_since(visit, count)
     counted = {line.sku for line in count.lines}
-    return [sku for sku in visit.stock.copy.stocked(count.location) if sku not in counted]
+    stocked = visit.stock.copy.stocked(count.location)
+    return Uncounted([sku for sku in stocked if sku not in counted])
+
+
+async def _uncounted_since(visit: Visit, count: Count) -> Uncounted:
+    """Ask the servers, because the page's copy of the stock lacks the times of counts."""
+    _ = visit.language
+    if not visit.query.get("show"):
+        return Uncounted(None)  # Each scan loads this view, which must stay cheap.
+    try:
+        since = parse_time(visit.query["since"])
+    except (ValueError, OverflowError):
+        return Uncounted(None, problem=_("Enter an unambiguous date and time."))
+    levels = visit.client.iter_uncounted(count, since=since, timeout=READ_TIMEOUT_S)
+    try:
+        return Uncounted([level.sku async for level in levels], since)
+    except (VersionMismatch, InvalidRequest):
+        return Uncounted(None, problem=_("The servers need an upgrade to find earlier counts."))
 
 
 def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:

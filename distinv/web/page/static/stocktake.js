@@ -41,7 +41,7 @@ function useTypedTime(field) {
   for (const form of document.querySelectorAll("form[action*='/ui/stocktake?']")) {
     form.setAttribute("action", withTime(form.getAttribute("action"), time));
   }
-  document.querySelector("#finish [name=at]").value = time;
+  for (const hidden of document.querySelectorAll(":is(#finish, #since) [name=at]")) hidden.value = time;
 }
 
 // Lists a scan as refused without asking the server.
@@ -133,4 +133,7 @@ queue.onOutcome = showLastCount;
 queue.changeListeners.push(disableButtonsWhileWaiting);
 addEventListener("liveupdate", disableButtonsWhileWaiting);
 disableButtonsWhileWaiting();
+byId("since")?.addEventListener("formdata", ({ target, formData }) => {
+  formData.set("since", typedTime(target.elements.since));
+});
 if (byId("scan")) acceptCounts(byId("scan"));

@@ -1,0 +1,67 @@
+"""The stock that nobody has counted since a time."""
+
+from __future__ import annotations
+
+import pytest
+from test_import_count_rule import at, shop  # noqa: F401
+
+from distinv import InvalidRequest, InventoryStore, VersionMismatch
+from distinv.api import calls, query_builders
+from distinv.api.arguments import time_us_of
+from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.state import recent_counts
+
+# ruff: noqa: F811
+
+
+def stocktake(shop, skus, hour=10, location="main"):
+    """Open a stocktake that finds no variance."""
+    count = shop.open_count(location=location)
+    shop.record_count(count, dict.fromkeys(skus, 30), occurred_at=at(hour))
+    return count
+
+
+def uncounted(shop, count, hour=10):
+    return "".join(level.sku for level in shop.iter_uncounted(count, since=at(hour)))
+
+
+@pytest.mark.parametrize("searches", [1, 50, 5_000])
+def test_only_valid_counts_of_the_location_are_left_out(shop, monkeypatch, searches):
+    monkeypatch.setattr(recent_counts, "_SEARCHES_PER_PAGE", searches)
+    shop.count(30, occurred_at=at(10))
+    shop.apply_count(stocktake(shop, "B"))
+    stocktake(shop, "C")
+    shop.discard_count(stocktake(shop, "D"))
+    shop.reverse(shop.apply_count(stocktake(shop, "BE", hour=12)).seq)
+    shop.put_location("back")
+    stocktake(shop, "F", location="back")
+    shop.set_on_hand("G", 7, force=True)
+    count = stocktake(shop, "H", hour=7)
+    assert uncounted(shop, count) == "DEFG"
+    assert uncounted(shop, count, hour=11) == "ABCDEFG"
+
+
+def test_archived_count_is_left_out():
+    now = at(6)
+    with InventoryStore(clock=lambda: time_us_of(now)) as shop:
+        shop.execute([*map(calls.put_item, "AB"), calls.receive({"A": 30, "B": 30})])
+        now = at(12)
+        seq = shop.apply_count(stocktake(shop, "A")).seq
+        now = now.replace(month=5)
+        archive = Archive(seq, fingerprint(shop.machine.last_record(seq)), 0)
+        shop.execute([calls.together([archive], None)])
+        assert uncounted(shop, shop.open_count()) == "B"
+
+
+@pytest.mark.parametrize("since", [0, "today", at(9).replace(tzinfo=None)])
+def test_since_must_be_a_time_with_a_zone(since):
+    with pytest.raises(InvalidRequest, match="time zone"):
+        query_builders.list_uncounted(1, since=since)
+
+
+def test_older_server_is_named_as_the_cause():
+    failure = queries.Failure(1, InvalidRequest.code, "The request is not a valid query.")
+    with pytest.raises(VersionMismatch, match="Upgrade"):
+        query_builders.list_uncounted(1, since=at(9)).value(queries.encode_query_result(failure))
