@@ -108,6 +108,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "client.client",
         "client.routing.connections",
         "client.driver",
+        "client.follower_pages",
         "client.lending",
         "client.live",
         "client.loop_thread",

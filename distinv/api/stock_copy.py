@@ -11,25 +11,41 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import nsmallest
+from sys import intern
 from typing import Literal, TypeAlias
+
+import msgspec
 
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
 from distinv.inventory.protocol.barcodes import codes_of
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.gtins import spellings
-from distinv.inventory.protocol.history import Effect, Kind
-from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
+from distinv.inventory.protocol.history import Effect, Kind, LineEffect
+from distinv.inventory.protocol.outcomes import CountRow, LevelRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
-from distinv.model import Change, Item, Level, Location, LowStock
+from distinv.model import Change, Item, Level, Location
 
 RECENT_ROWS = 30
 _SEARCHES_KEPT = 16
 
 Selection: TypeAlias = Literal["all", "low", "sold-out", "reorder"]
 """A filter for items. "reorder" is "low", plus the sold-out items that have a reorder point."""
-_Quantities: TypeAlias = tuple[int, int, int, int, int]
-"""The fields of a level, as the tuple `(on_hand, reserved, committed, version, waiting)`."""
+
+
+class _Quantities(msgspec.Struct, array_like=True, gc=False):
+    """A level without its SKU and location."""
+
+    on_hand: int
+    reserved: int
+    committed: int
+    version: int
+    waiting: int
+
+
+_encode_into = msgspec.msgpack.Encoder().encode_into
+_decode = msgspec.msgpack.Decoder(_Quantities).decode
+_NEVER_STOCKED = msgspec.msgpack.encode(_Quantities(0, 0, 0, 0, 0))
 
 
 class StockCopy:
@@ -53,7 +69,10 @@ class StockCopy:
         With servers before protocol 3, the mapping may be incomplete. It always covers the items
         that are low on stock, because the history records the reorder point when stock becomes low.
         """
-        self._levels: dict[str, dict[str, _Quantities]] = {}
+        self._levels: dict[str, dict[str, bytes]] = {}
+        """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
+        self._buffer = bytearray()
+        """Space for encoding a level. A copy of it has no spare capacity."""
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
         self._barcodes: dict[str, list[str]] = {}
         self._short: dict[Selection, set[str]] = {"low": set(), "sold-out": set(), "reorder": set()}
@@ -66,26 +85,22 @@ class StockCopy:
 
     # --- Writing ------------------------------------------------------------------------------
 
-    def add(self, rows: Iterable[Item | Location | Level | LowStock]) -> None:
-        """Add the rows from one page of a list."""
+    def add_items(self, items: Iterable[Item]) -> None:
+        """Add the items from one page of a list."""
+        for item in items:
+            self._put_item(item)
+
+    def add_levels(self, rows: Iterable[LevelRow]) -> None:
+        """Add the levels from one page of a list."""
         for row in rows:
-            if isinstance(row, Item):
-                self._put_item(row)
-            elif isinstance(row, Location):
-                self.locations[row.name] = row
-            elif isinstance(row, Level):
-                quantities = row.on_hand, row.reserved, row.committed, row.version, row.waiting
-                self._levels.setdefault(row.sku, {})[row.location] = quantities
-            elif row.reorder_point is not None:
-                self.reorder_points[row.sku] = row.reorder_point
+            self._put_level(row, row.version)
 
     def apply(self, history: History) -> None:
         """Apply the next history rows. Raises VersionMismatch if a row cannot be decoded."""
         for row in history.rows:
             for effect in effects_of(row):
                 for line in effect.lines:
-                    quantities = line.on_hand, line.reserved, line.committed, row.seq, line.waiting
-                    self._levels.setdefault(line.sku, {})[line.location] = quantities
+                    self._put_level(line, row.seq)
                     self._changed[line.sku] = None
                     if (skus := self._stocked.get(line.location)) is not None:
                         at = bisect_left(skus, line.sku)
@@ -122,6 +137,12 @@ class StockCopy:
             if subject.reorder_point < 0:
                 del self.reorder_points[subject.sku]
 
+    def _put_level(self, row: LevelRow | LineEffect, version: int) -> None:
+        quantities = _Quantities(row.on_hand, row.reserved, row.committed, version, row.waiting)
+        _encode_into(quantities, self._buffer)
+        # All levels of a location share one string for its name.
+        self._levels.setdefault(row.sku, {})[intern(row.location)] = bytes(self._buffer)
+
     def _put_item(self, item: Item) -> None:
         self._unindex(item.sku)
         self.items[item.sku] = item
@@ -140,8 +161,17 @@ class StockCopy:
     # --- Reading ------------------------------------------------------------------------------
 
     def level(self, sku: str, location: str) -> Level:
-        found = self._levels.get(sku, {}).get(location, (0, 0, 0, 0, 0))
-        return Level(sku, location, *found[:4], waiting=found[4], as_of=self.seq)
+        found = _decode(self._levels.get(sku, {}).get(location, _NEVER_STOCKED))
+        return Level(
+            sku,
+            location,
+            found.on_hand,
+            found.reserved,
+            found.committed,
+            found.version,
+            waiting=found.waiting,
+            as_of=self.seq,
+        )
 
     def levels(self, sku: str) -> list[Level]:
         """Return an item's levels, sorted by location."""
@@ -149,12 +179,15 @@ class StockCopy:
 
     def available(self, sku: str) -> int:
         """Return the units available across all sellable locations."""
-        levels = self._levels.get(sku, {}).copy()
-        return sum(
-            max(0, on_hand - reserved - committed - waiting)
-            for name, (on_hand, reserved, committed, _, waiting) in levels.items()
-            if (location := self.locations.get(name)) is not None and location.sellable
-        )
+        total = 0
+        for name, encoded in self._levels.get(sku, {}).copy().items():
+            location = self.locations.get(name)
+            if location is not None and location.sellable:
+                level = _decode(encoded)
+                surplus = level.on_hand - level.reserved - level.committed - level.waiting
+                if surplus > 0:
+                    total += surplus
+        return total
 
     def shortage(self, sku: str) -> Selection | None:
         """Return "sold-out", "low" or None for an item. A discontinued item always gives None."""
@@ -178,7 +211,9 @@ class StockCopy:
         """Return the sorted SKUs with stock at a location. Later changes modify the result."""
         if location in self.locations and location not in self._stocked:
             self._stocked[location] = sorted(
-                sku for sku, at in self._levels.items() if location in at and at[location][0]
+                sku
+                for sku, levels in self._levels.items()
+                if location in levels and _decode(levels[location]).on_hand
             )
         return self._stocked.get(location, ())
 

@@ -1,36 +1,36 @@
 """`LiveStock`, an in-memory copy of all items and levels that updates itself.
 
 When the stock is reloaded, a new copy is built while readers keep using the old copy. The new copy
-is read page by page, and then brought up to date from the history. Only then does it replace the
-old copy, so readers always see a consistent state.
+is read page by page, from a follower if possible, and then brought up to date from the history.
+Only then does it replace the old copy, so readers always see a consistent state.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
-from typing import Any, Self
+from typing import Self
 
 import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
-from distinv.api import paging, query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
+from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer
+from distinv.client.stock_lists import read_lists
 from distinv.errors import (
     ConfigError,
     DistinvError,
     HistoryMismatch,
-    InvalidRequest,
     NoServer,
     PermissionDenied,
     PluginError,
@@ -52,6 +52,16 @@ _RETRY_S = 1.0
 _PAUSE_S = 0.1
 """Pause between queries once the copy has caught up, so that each response covers more changes."""
 _LEADER_CHANGES_KEPT = 3
+
+
+class RenewedTimeout(float):
+    """A timeout in seconds that restarts whenever the first load advances.
+
+    Default timeouts have this type, because no fixed time suits inventories of every size.
+    """
+
+
+DEFAULT_TIMEOUT = RenewedTimeout(10)
 
 
 class LiveReads(ABC):
@@ -151,6 +161,11 @@ class LiveStock(LiveReads):
         self._changed: anyio.Event | None = None
         self._stack = AsyncExitStack()
         self._ended = False
+        self._progress = 0
+        """The most pages that any attempt at the first load has read.
+
+        Repeating the pages of a failed attempt is not progress, or a wait might never end.
+        """
         self.heard_at = 0.0
         """Event loop time of the last response from a server."""
         self.leader_changes: deque[tuple[datetime, str]] = deque(maxlen=_LEADER_CHANGES_KEPT)
@@ -206,23 +221,27 @@ class LiveStock(LiveReads):
             ]
         )
 
-    async def wait(self, seq: int = 0, *, timeout: float | timedelta = 10.0) -> None:
+    async def wait(self, seq: int = 0, *, timeout: float | timedelta = DEFAULT_TIMEOUT) -> None:
         """Wait until the copy is loaded and reflects a given command.
 
         Args:
             seq: Seq to wait for, such as that of a receipt.
-            timeout: Seconds to wait.
+            timeout: Seconds to wait. By default, the wait continues for as long as the first load
+                advances, and for 10 seconds otherwise.
 
         Raises:
             Unavailable: The copy did not reach `seq` in time.
             ConfigError: The client is closed or has failed.
         """
-        with anyio.move_on_after(seconds_of(timeout)):
+        with anyio.move_on_after(seconds_of(timeout)) as waiting:
             while self._error is None and (self._copy is None or self._copy.seq < seq):
                 if self._ended:
                     raise ConfigError("the client of this LiveStock is closed or has failed")
                 self._changed = self._changed or anyio.Event()
+                progress = self._progress
                 await self._changed.wait()
+                if isinstance(timeout, RenewedTimeout) and self._progress > progress:
+                    waiting.deadline = anyio.current_time() + timeout
         if self.seq < seq:
             raise TimedOut(
                 f"The copy of the stock is at seq {self.seq}, and has not reached {seq} yet."
@@ -255,26 +274,32 @@ class LiveStock(LiveReads):
             await anyio.sleep(_RETRY_S)
 
     async def _load(self) -> tuple[StockCopy, Watch]:
-        client, copy = self._client, StockCopy()
+        """Return a new copy, and the watch that continues it."""
+        copy = StockCopy()
+        pages_read = 0
 
-        async def add_all(listing: Callable[..., Any]) -> None:
-            async for page in paging.pages(self._backend, listing):
-                copy.add(page)
+        def count_page() -> None:
+            nonlocal pages_read
+            pages_read += 1
+            if not self.is_loaded and pages_read > self._progress:
+                self._progress = pages_read
+                self._wake()
 
         start = await self._backend.next_history(Watch())
-        copy.add(await client.list_locations())
-        await add_all(query_builders.list_items)
-        await add_all(query_builders.list_levels)
-        try:
-            await add_all(query_builders.list_reorder_points)
-        except (InvalidRequest, VersionMismatch):  # The server's protocol is older than 3.
-            await add_all(query_builders.list_low_stock)
+        for location in await self._client.list_locations():
+            copy.locations[location.name] = location
+        async with FollowerPages(self._backend, start, count_page) as pages:
+            await read_lists(pages, copy)
         # Start a little earlier, so that there are recent changes to display immediately.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
+        # This read is linearizable, so no page and no earlier result of the client is newer.
         end = (await self._backend.next_history(Watch())).end
         while not watch.answered or copy.position < end:
+            position = copy.position
             await self._advance(copy, watch)
+            if copy.position > position:
+                count_page()
         return copy, watch
 
     async def _keep_up(self, copy: StockCopy, watch: Watch) -> None:

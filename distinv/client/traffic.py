@@ -375,6 +375,9 @@ class Traffic:
     def _on_answer(self, server: Server, message: Answer, now: int) -> None:
         self.history.saw(server.node, message.mark, checked=False)
         self.has_results = self.has_results or self.history.has_data
+        if message.number in self.polls.open:
+            self.polls.reply(server.node, message, self._reachable())
+            return
         self.reads.answer(message)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
@@ -407,6 +410,9 @@ class Traffic:
             self.reads.on_progress(message.number, now)
             if message.number in self.polls.open:
                 self.polls.on_busy(server.node, now)
+            return
+        if message.number in self.polls.open:
+            self.polls.reply(server.node, message, self._reachable())
             return
         if not message.number and server.node == self.router.current:
             self.history.on_failed(message.reason, now)

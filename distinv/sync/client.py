@@ -340,7 +340,8 @@ class LiveStock(live.LiveReads):
 
     It starts on first use in each process, and runs in the client's thread until the client is
     closed. A read waits for the first load, and raises `Unavailable` if the client's timeout
-    expires first. After the first load, reads never wait.
+    expires first. If the client was created without a `timeout`, the wait continues for as long as
+    the load advances. After the first load, reads never wait.
 
     Args:
         client: Blocking client of the cluster to copy.
@@ -366,8 +367,11 @@ class LiveStock(live.LiveReads):
     def copy(self) -> StockCopy:
         running = self._live()
         if not running.is_loaded:
-            timeout_us = backend_of(self._backend.connection().client).timeout_us
-            self.wait(timeout=timeout_us / SECOND)
+            backend = backend_of(self._backend.connection().client)
+            timeout = backend.timeout_us / SECOND
+            if backend.has_default_timeout:
+                timeout = live.RenewedTimeout(timeout)
+            self.wait(timeout=timeout)
         return running.copy
 
     @property
@@ -377,12 +381,13 @@ class LiveStock(live.LiveReads):
         """
         return self._live().is_current
 
-    def wait(self, seq: int = 0, *, timeout: float | timedelta = 10.0) -> None:
+    def wait(self, seq: int = 0, *, timeout: float | timedelta = live.DEFAULT_TIMEOUT) -> None:
         """Wait until the copy is loaded and reflects a given command.
 
         Args:
             seq: Seq to wait for, such as that of a receipt.
-            timeout: Seconds to wait.
+            timeout: Seconds to wait. By default, the wait continues for as long as the first load
+                advances, and for 10 seconds otherwise.
 
         Raises:
             Unavailable: The copy did not reach `seq` in time.

@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from distinv import LiveStock, Unavailable, sync
+from distinv.client.live import RenewedTimeout
 from distinv.testing import MemoryCluster
 from distinv.testing.processes import ServerProcesses
 
@@ -57,6 +58,7 @@ def test_blocking_reads_wait_only_for_the_first_load(waits):
         assert [read(sync.LiveStock(client)) for read in READS] == expected
         shared = sync.LiveStock(client)
         assert list(threads.map(lambda read: read(shared), READS)) == expected
+        assert set(map(type, waits)) == {RenewedTimeout}
         waits.clear()
         assert [read(shared) for read in READS] == expected
         assert waits == []
@@ -72,6 +74,7 @@ def test_blocking_read_without_a_server_raises_after_one_client_timeout(waits):
                 with pytest.raises(Unavailable, match="not been loaded"):
                     read(stock)
             assert waits == [0.02] * len(READS)
+            assert set(map(type, waits)) == {float}
             with pytest.raises(Unavailable, match="not been loaded"):
                 stock.wait(timeout=0)
 

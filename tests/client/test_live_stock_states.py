@@ -70,7 +70,7 @@ class Client:
 
     async def query_page(self, query_after, cursor, ends):
         self.listings.append(query_after(cursor).query)
-        if self.is_old and len(self.listings) == 3:
+        if self.is_old and len(self.listings) in (3, 4):
             raise VersionMismatch("too old")
         return Page(())
 
@@ -133,7 +133,7 @@ async def test_low_stock_replaces_the_reorder_points_of_an_older_server(client):
     client.is_old = True
     async with LiveStock(client) as stock:
         await stock.wait()
-    assert len(client.listings) == 4
+    assert len(client.listings) == 5
 
 
 async def test_unknown_item_is_an_error_in_every_read(stock):

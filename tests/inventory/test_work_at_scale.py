@@ -159,6 +159,7 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "levels below": replace(levels, below=0),
         "low stock": q.LowStockQuery("", None, PAGE),
         "reorder points": q.ReorderPointsQuery("", "MUG", PAGE),
+        "thresholds": q.ThresholdsQuery("MUG", PAGE),
         "digest": q.DigestQuery(),
         "past level": q.PastLevelQuery("MUG", "main", early),
         "past levels": q.PastLevelListQuery(mugs, early, with_items=True),

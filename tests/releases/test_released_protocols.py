@@ -31,6 +31,8 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 UNRELEASED: set[str] = {
     "queries.LatestCounts",
     "queries.LatestCountsQuery",
+    "queries.Thresholds",
+    "queries.ThresholdsQuery",
     "queries.UncountedSinceQuery",
 }
 """The messages, queries, results and trailing fields that were added since the last release."""

@@ -15,9 +15,12 @@ from distinv.errors import DistinvError, PermissionDenied
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import (
+    Answer,
     EndSession,
     KeyAnswer,
     KeyRequest,
+    Query,
+    QueryFailed,
     RequestNotAppended,
     SessionEnded,
     SnapshotPart,
@@ -26,8 +29,8 @@ from distinv.wire.messages import (
     StatusRequest,
 )
 
-PollRequest: TypeAlias = StatusRequest | KeyRequest
-PollReply: TypeAlias = StatusReply | KeyAnswer
+PollRequest: TypeAlias = StatusRequest | KeyRequest | Query
+PollReply: TypeAlias = StatusReply | KeyAnswer | Answer | QueryFailed
 
 
 @define(eq=False)

@@ -387,6 +387,17 @@ class LatestCountsQuery(LevelsQuery, frozen=True, tag=22):
 
 
 @query(right="read", routing=QueryRouting.REJECTED)
+class ThresholdsQuery(BaseQuery, frozen=True, tag=23):
+    """List reorder points, ordered by SKU. Unlike `ReorderPointsQuery`, this reads no levels."""
+
+    after: str | None
+    limit: int
+
+    def check(self, limits: Limits) -> None:
+        ReorderPointsQuery("", self.after, self.limit).check(limits)
+
+
+@query(right="read", routing=QueryRouting.REJECTED)
 class UncountedSinceQuery(UncountedQuery, frozen=True, tag=24):
     """`UncountedQuery`, without the levels that have any count at or after a time."""
 
@@ -594,6 +605,13 @@ class LatestCounts(ArrayStruct, frozen=True, tag=15):
     rows: tuple[LatestCountRow, ...]
 
 
+class Thresholds(ArrayStruct, frozen=True, tag=16):
+    seq: int
+    points: tuple[tuple[str, int], ...]
+    """Pairs of a SKU and its reorder point."""
+    next: str | None = None
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -610,6 +628,7 @@ QueryResult: TypeAlias = (
     | Unknown
     | PastLevels
     | LatestCounts
+    | Thresholds
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode

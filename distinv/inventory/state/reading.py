@@ -68,6 +68,8 @@ from distinv.inventory.protocol.queries import (
     Resolved,
     ResolveQuery,
     SurplusQuery,
+    Thresholds,
+    ThresholdsQuery,
     UncountedQuery,
     UncountedSinceQuery,
     Unknown,
@@ -387,6 +389,15 @@ class Reader:
             page = pager.step(view)
         return page
 
+    def thresholds(self, query: ThresholdsQuery) -> Thresholds:
+        self._tables.write()
+        rows = rows_by_sku(self._tables.database.thresholds, "", query.after)
+        points = tuple((sku, point) for sku, point, *_ in islice(rows, query.limit))
+        if next(rows, None) is None:
+            return Thresholds(self.seq, points)
+        last_sku, _ = points[-1]
+        return Thresholds(self.seq, points, last_sku)
+
     def history(self, query: HistoryQuery) -> History:
         """Return a page of history. Unlike other queries, this one never triggers a database write.
 
@@ -461,6 +472,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     LatestCountsQuery: Reader.latest_counts,
     LowStockQuery: Reader.low_stock,
     ReorderPointsQuery: Reader.low_stock,
+    ThresholdsQuery: Reader.thresholds,
     HistoryQuery: Reader.history,
     UnknownNamesQuery: Reader.unknown,
 }

@@ -1,0 +1,56 @@
+"""The lists that fill a new `StockCopy`, with fallbacks for the servers of earlier releases.
+
+Levels and reorder points stay in their wire format, because there can be a million of them.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from distinv.api import paging, query_builders
+from distinv.api.query_builders import PreparedQuery
+from distinv.api.stock_copy import StockCopy
+from distinv.client.follower_pages import FollowerPages
+from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.inventory.protocol.queries import LevelListQuery, ThresholdsQuery
+from distinv.model import LowStock, Page
+
+_SUMMED_ROWS = 250
+"""Size of a page for which an older server adds up the levels of every item."""
+
+
+async def read_lists(pages: FollowerPages, copy: StockCopy) -> None:
+    """Add all items, levels and reorder points to a copy."""
+    await pages.read(partial(query_builders.list_items, "", limit=paging.PAGE_ROWS), copy.add_items)
+    await pages.read(_levels_after, copy.add_levels)
+    await _read_reorder_points(pages, copy)
+
+
+async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:
+    """Read the reorder points with the best query that the servers know."""
+
+    def add(page: Page[LowStock]) -> None:
+        for row in page:
+            if row.reorder_point is not None:
+                copy.reorder_points[row.sku] = row.reorder_point
+
+    with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 5.
+        await pages.read(_thresholds_after, copy.reorder_points.update)
+        return
+    with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 3.
+        await pages.read(partial(query_builders.list_reorder_points, "", limit=_SUMMED_ROWS), add)
+        return
+    await pages.read(partial(query_builders.list_low_stock, "", limit=_SUMMED_ROWS), add)
+
+
+def _levels_after(cursor: Any) -> PreparedQuery[Page[LevelRow]]:
+    query = LevelListQuery("", None, None, cursor, paging.PAGE_ROWS)
+    return PreparedQuery(query, lambda answer: Page(answer.levels, answer.next, answer.seq))
+
+
+def _thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
+    query = ThresholdsQuery(cursor, paging.PAGE_ROWS)
+    return PreparedQuery(query, lambda answer: Page(answer.points, answer.next, answer.seq))
