@@ -183,6 +183,7 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "count": q.CountsQuery(shop.open_count),
         "counts": q.CountsQuery(limit=PAGE),
         "uncounted": q.UncountedQuery(shop.open_count, "", None, PAGE),
+        "uncounted since": q.UncountedSinceQuery(shop.open_count, "MUG", None, PAGE, shop.early_us),
     }
 
 
