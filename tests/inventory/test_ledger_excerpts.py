@@ -64,6 +64,19 @@ def test_listing_reads_a_booking_once_per_section_even_if_it_exceeds_the_cache(m
         assert inflate.call_count <= 2 * 3
 
 
+def test_mass_expiry_does_not_use_up_the_budget_of_every_page():
+    now_us = 10**15
+    with InventoryStore(limits=Limits(page_scan_rows=1_000), clock=lambda: now_us) as store:
+        units = dict.fromkeys(catalog(store, 1_000), 1)
+        store.receive(units)
+        store.reserve(units, ttl=1)
+        seq = store.seq
+        now_us += 10**7
+        page = store.list_levels(at=seq)
+        assert len(store.list_levels(at=seq, after=page.next)) > 5
+        assert {level.reserved for level in store.iter_levels(at=seq)} == {1}
+
+
 def test_histories_share_the_bookings_that_they_read():
     with InventoryStore(limits=Limits(ledger_block_rows=1)) as store:
         skus = catalog(store, 100)

@@ -12,6 +12,7 @@ cost is the equivalent number of scanned rows, each of which takes about a micro
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Callable
 from itertools import count, pairwise, repeat
 from operator import itemgetter
 from typing import TypeAlias
@@ -104,6 +105,8 @@ class _Section(msgspec.Struct, gc=False):
 
 _EncodedLine: TypeAlias = tuple[msgspec.Raw, int, int, int]
 """The fields of a `SkuLine`."""
+_Position: TypeAlias = tuple[int, int]
+"""A `ledger_table.HistoryPosition`."""
 
 _EFFECT = itemgetter(2)
 _encode = msgspec.msgpack.Encoder().encode
@@ -114,14 +117,16 @@ _decode_metadata = msgspec.msgpack.Decoder(Metadata).decode
 
 
 class LineReader:
-    """Reader of excerpts from the written command rows."""
+    """Reader of excerpts from the written rows."""
 
     def __init__(self, reader: LedgerReader) -> None:
         self._reader = reader
         self._removed_to = 0
-        self._rows: SizedCache[int, _Section | list[str]] = SizedCache(_ROWS_CACHED_BYTES)
+        self._rows: SizedCache[_Position, _Section | list[str]] = SizedCache(_ROWS_CACHED_BYTES)
         """A small row's only section, or the SKUs at which a large row's later sections start."""
-        self._sections: SizedCache[tuple[int, int], _Section] = SizedCache(_SECTIONS_CACHED_BYTES)
+        self._sections: SizedCache[tuple[_Position, int], _Section] = SizedCache(
+            _SECTIONS_CACHED_BYTES
+        )
         self.cost = 0
         """Cost of all excerpts so far, apart from reading their rows."""
 
@@ -132,11 +137,22 @@ class LineReader:
 
     def excerpt(self, seq: int, sku: str) -> Excerpt | None:
         """Return a SKU's lines at `seq`, or None if that command is missing or was rejected."""
-        self.cost += _LOOKUP_COST
         if seq <= self._removed_to:
             return None
+        return self._excerpt((seq, 0), sku, lambda: self._reader.row(seq))
+
+    def expiry_excerpt(self, row: tuple[int, int, int, bytes], sku: str) -> Excerpt | None:
+        """Return a SKU's lines in a row of the table `expiries`."""
+        seq, number, time_us, body = row
+        return self._excerpt((seq, number), sku, lambda: (seq, time_us, "", body))
+
+    def _excerpt(
+        self, position: _Position, sku: str, read: Callable[[], Row | None]
+    ) -> Excerpt | None:
+        seq, _ = position
+        self.cost += _LOOKUP_COST
         try:
-            section = self._cached(seq, sku) or self._read(seq, sku)
+            section = self._cached(position, sku) or self._load(position, read(), sku)
             if section is None:
                 return None
             excerpt = section.excerpt(seq, sku)
@@ -145,39 +161,40 @@ class LineReader:
         self.cost += _LINE_COST * len(excerpt.lines)
         return excerpt
 
-    def _cached(self, seq: int, sku: str) -> _Section | None:
-        known = self._rows.get(seq)
+    def _cached(self, position: _Position, sku: str) -> _Section | None:
+        known = self._rows.get(position)
         if isinstance(known, list):
-            return self._sections.get((seq, bisect_right(known, sku)))
+            return self._sections.get((position, bisect_right(known, sku)))
         return known
 
-    def _read(self, seq: int, sku: str) -> _Section | None:
-        row = self._reader.row(seq)
+    def _load(self, position: _Position, row: Row | None, sku: str) -> _Section | None:
         if row is None:
             return None
         _, time_us, actor, body = row
         self.cost += len(body) // _SORTED_BYTES_PER_COST
         effects = _decode_effects(body)
         if len(body) > _SMALL_ROW_BYTES:
-            return self._divide(row, effects, sku)
+            return self._divide(position, row, effects, sku)
         lines = _numbered(effects)
         section = _Section(time_us, actor, [], [_encode(lines)], _metadata_of(lines, effects))
-        self._rows.put(seq, section, _SMALL_ROW_BYTES)
+        self._rows.put(position, section, _SMALL_ROW_BYTES)
         return section
 
-    def _divide(self, row: Row, effects: list[_EncodedEffect], sku: str) -> _Section:
+    def _divide(
+        self, position: _Position, row: Row, effects: list[_EncodedEffect], sku: str
+    ) -> _Section:
         """Divide a large row. Build and cache only the section in which the SKU belongs."""
-        seq, time_us, actor, _ = row
+        _, time_us, actor, _ = row
         skus, lines = _sorted_by_sku(_numbered(effects))
         starts, sections = _split(skus, _SECTION_LINES)
-        self._rows.put(seq, starts, sum(map(len, starts)) + _OBJECT_BYTES * len(starts))
+        self._rows.put(position, starts, sum(map(len, starts)) + _OBJECT_BYTES * len(starts))
 
         number = bisect_right(starts, sku)
         lines = lines[sections[number]]
         group_starts, groups = _split(skus[sections[number]], _GROUP_LINES)
         encoded = [_encode(lines[group]) for group in groups]
         section = _Section(time_us, actor, group_starts, encoded, _metadata_of(lines, effects))
-        self._sections.put((seq, number), section, section.size_bytes)
+        self._sections.put((position, number), section, section.size_bytes)
         return section
 
 

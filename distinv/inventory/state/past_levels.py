@@ -20,7 +20,6 @@ import msgspec
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, StoreDamaged
 from distinv.inventory.database.replay import StoredReplay
-from distinv.inventory.protocol.history import NON_MOVING_KINDS, Effect, LineEffect, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
 from distinv.inventory.protocol.queries import (
     PastLevelListQuery,
@@ -29,17 +28,21 @@ from distinv.inventory.protocol.queries import (
     Pin,
     Search,
 )
-from distinv.inventory.state.ledger_table import HistoryPosition
+from distinv.inventory.state.ledger_lines import Excerpt, SkuLine
 from distinv.inventory.state.tables import Tables
 
 Key: TypeAlias = tuple[str, str]
-_Lines: TypeAlias = dict[Key, list[tuple[LineEffect, bool]]]
-"""The lines of a history row by level, each with a flag that is true for a stock movement."""
+_Lines: TypeAlias = dict[str, list[SkuLine]]
+"""The lines of a SKU in one history row, by location."""
+_ExpiryRow: TypeAlias = tuple[int, int, int, bytes]
 
 _LOOKUP_COST = 10
 """Cost of an SQL query or of decoding a row, as the equivalent number of scanned rows."""
-_LEVEL_COST = 3
+_LEVEL_COST = 6
+_SEARCH_COST = 30
 _BYTES_PER_COST = 1_000
+_SEARCHED_BYTES = 8_000
+"""Up to this size, searching a row's bytes rules out a level faster than an excerpt does."""
 _PROBED_PER_COST = 10
 """Number of levels that SQLite searches for a location in the time of one scanned row."""
 
@@ -65,8 +68,7 @@ class Past:
         self._cost = -self._ledger.read_cost
         self._commands: dict[tuple[int, str], _Lines] = {}
         """The lines that have been read, by seq and SKU."""
-        self._expiry_rows: dict[HistoryPosition, _Lines] = {}
-        self._seqs_with_expiries: dict[int, bool] = {}
+        self._expiry_rows: dict[int, list[_ExpiryRow]] = {}
 
     def level(self, query: PastLevelQuery) -> PastLevels:
         key = query.sku, query.location
@@ -159,6 +161,7 @@ class Past:
             level = LevelRow(*row[:6])
             waiting = self._tables.backorders.units.get(key)
             return msgspec.structs.replace(level, waiting=waiting) if waiting else level
+        self._cost += _SEARCH_COST
         resumed = self._resumed
         if resumed is not None and (resumed.sku, resumed.location) == key:
             try:
@@ -193,8 +196,8 @@ class Past:
             lines = self._command(key, version) or next(self._expiries(key, version), None)
             if not lines:
                 return self._opening(key, version)
-            chain = next((line.previous for line, moved in lines if moved), chain)
-            previous = lines[0][0].previous_version or chain
+            chain = next((found.line.previous for found in lines if found.is_movement), chain)
+            previous = lines[0].line.previous_version or chain
             if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
                 return self._opening(key, version)
             version = previous
@@ -212,7 +215,7 @@ class Past:
         lines = next(rows, None)
         if not lines:
             return None
-        line, _ = lines[-1]
+        line = lines[-1].line
         return LevelRow(*key, line.on_hand, line.reserved, line.committed, version, line.waiting)
 
     @cached_property
@@ -230,62 +233,55 @@ class Past:
         counts = level.on_hand, level.reserved, level.committed
         return LevelRow(*key, *counts, level.version, level.waiting)
 
-    def _rows_with(
-        self, key: Key, seq: int, last: int | None
-    ) -> Iterator[list[tuple[LineEffect, bool]]]:
+    def _rows_with(self, key: Key, seq: int, last: int | None) -> Iterator[list[SkuLine]]:
         """Yield the level's lines in each row of a seq up to the number `last`, newest first."""
         if last != 0:
             yield from self._expiries(key, seq, last, reverse=True)
         if lines := self._command(key, seq):
             yield lines
 
-    def _command(self, key: Key, seq: int) -> list[tuple[LineEffect, bool]] | None:
-        sku, _ = key
+    def _command(self, key: Key, seq: int) -> list[SkuLine] | None:
+        sku, location = key
         self._cost += _LEVEL_COST
         if (seq, sku) not in self._commands:
-            lines: _Lines = {}
-            if excerpt := self._ledger.lines.excerpt(seq, sku):
-                for found in excerpt.lines:
-                    level = sku, found.line.location
-                    lines.setdefault(level, []).append((found.line, found.is_movement))
-            self._commands[seq, sku] = lines
-        return self._commands[seq, sku].get(key)
+            self._commands[seq, sku] = _by_location(self._ledger.lines.excerpt(seq, sku))
+        return self._commands[seq, sku].get(location)
 
     def _expiries(
         self, key: Key, seq: int, last: int | None = None, *, reverse: bool = False
-    ) -> Iterator[list[tuple[LineEffect, bool]]]:
-        if not self._has_expiries(seq):
-            return
-        self._cost += _LOOKUP_COST
-        end = (seq,) if last is None else (seq, last)
-        rows = self._tables.database.expiries.scan((seq,), end, reverse=reverse)
-        encoded = _encode(key[0]) + _encode(key[1])
-        for _, number, _, body in rows:
-            self._cost += 1 + len(body) // _BYTES_PER_COST
-            if encoded in body:
-                if (seq, number) not in self._expiry_rows:
-                    self._expiry_rows[seq, number] = self._by_level(decode_effects(seq, body))
-                if lines := self._expiry_rows[seq, number].get(key):
-                    yield lines
+    ) -> Iterator[list[SkuLine]]:
+        sku, location = key
+        rows = self._expiries_after(seq)
+        encoded = _encode(sku) + _encode(location)
+        for row in reversed(rows) if reverse else rows:
+            _, number, _, body = row
+            self._cost += 1
+            if last is not None and number > last:
+                continue
+            if len(body) <= _SEARCHED_BYTES and encoded not in body:
+                self._cost += len(body) // _BYTES_PER_COST
+                continue
+            if lines := _by_location(self._ledger.lines.expiry_excerpt(row, sku)).get(location):
+                yield lines
 
-    def _has_expiries(self, seq: int) -> bool:
-        if seq not in self._seqs_with_expiries:
-            self._cost += _LOOKUP_COST
-            self._seqs_with_expiries[seq] = any(self._tables.database.expiries.scan((seq,), (seq,)))
-        return self._seqs_with_expiries[seq]
-
-    def _by_level(self, effects: Iterable[Effect]) -> _Lines:
-        self._cost += _LOOKUP_COST
-        lines: _Lines = {}
-        for effect in effects:
-            self._cost += len(effect.lines)
-            moved = effect.kind not in NON_MOVING_KINDS
-            for line in effect.lines:
-                lines.setdefault((line.sku, line.location), []).append((line, moved))
-        return lines
+    def _expiries_after(self, seq: int) -> list[_ExpiryRow]:
+        if seq not in self._expiry_rows:
+            rows = list(self._tables.database.expiries.scan((seq,), (seq,)))
+            size_bytes = sum([len(body) for *_, body in rows])
+            self._cost += _LOOKUP_COST + len(rows) + size_bytes // _BYTES_PER_COST
+            self._expiry_rows[seq] = rows
+        return self._expiry_rows[seq]
 
     def _is_spent(self) -> bool:
         return self._cost + self._ledger.read_cost >= self._limits.page_scan_rows
+
+
+def _by_location(excerpt: Excerpt | None) -> _Lines:
+    lines: _Lines = {}
+    if excerpt is not None:
+        for found in excerpt.lines:
+            lines.setdefault(found.line.location, []).append(found)
+    return lines
 
 
 class _BrokenLink(Exception):
