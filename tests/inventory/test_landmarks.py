@@ -181,3 +181,14 @@ def test_skips_give_the_results_of_the_full_walk_on_every_replica(seed, monkeypa
         monkeypatch.setattr(count_search.Search, "_can_skip", lambda _: False)
         assert shop.replay(walker) == results
         assert walker.state_digest() == replica.state_digest() == shop.machine.state_digest()
+
+
+def test_reversal_that_needs_an_archived_count_is_rejected_as_in_the_full_walk():
+    shop = History(3)
+    oldest = shop.run(count(9))
+    first, second = shop.run(count(8)), shop.run(count(7))
+    shop.configure(5)
+    shop.run(sell(1))
+    shop.run(reverse(second))
+    shop.run(shop.archiving(oldest))
+    assert shop.rejection(reverse(first)) == Reason.HISTORY_MISSING

@@ -14,6 +14,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple, TypeAlias
 
+import msgspec
+
+from distinv._util.work import reporting_work
 from distinv.inventory.apply.reversal_steps import net_changes, store_partial, store_whole
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
@@ -52,7 +55,7 @@ class LineId(NamedTuple):
         return LineId(self.sku, self.location, -self.rank)
 
 
-class ReversibleLine(NamedTuple):
+class ReversibleLine(msgspec.Struct, frozen=True, gc=False):
     units: int
     direction: int
     """The sign of the line's change of stock. A count or a return may have changed nothing."""
@@ -106,7 +109,7 @@ class Allowance:
         }
 
     def is_used_up(self, totals: Totals) -> bool:
-        return not any(self.left(totals).values())
+        return all(totals.get(line_id, 0) == line.units for line_id, line in self.lines.items())
 
     def is_completed_by(self, totals: Totals) -> bool:
         """Return whether these totals are the first that leave nothing to reverse."""
@@ -129,7 +132,7 @@ class Allowance:
         """Return the levels with two lines that a reversal of `wanted` does not take completely."""
         levels = set()
         for line_id, line in self.lines.items():
-            if line_id.twin in self.lines and wanted.get(line_id) != line.units:
+            if wanted.get(line_id) != line.units and line_id.twin in self.lines:
                 levels.add(line_id.level)
         return levels
 
@@ -157,7 +160,7 @@ def _reversible_lines(transaction: Transaction, record: Record) -> dict[LineId, 
     shipped = shipped_by(record)
     unmoved = _unmoved_units(transaction, record)
     lines: dict[LineId, ReversibleLine] = {}
-    for level, net_change in net_changes(record).items():
+    for level, net_change in reporting_work(net_changes(record).items()):
         shipped_units = shipped.get(level, 0)
         other_change = net_change + shipped_units
         other_rank = MAJOR
@@ -194,7 +197,7 @@ def _unmoved_units(transaction: Transaction, record: Record) -> Counter[LevelKey
             taken_back = _taken_back_without_restocking(transaction, record, effect, stored_so_far)
             for line in effect.lines:
                 level = line.sku, line.location
-                unmoved[level] += max(1, taken_back[level])
+                unmoved[level] = unmoved.get(level, 0) + taken_back.get(level, 1)
         if isinstance(effect.subject, PartlyReversed):
             stored_so_far[effect.subject.seq] = effect.subject.lines
     return unmoved

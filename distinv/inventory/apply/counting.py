@@ -14,8 +14,8 @@ A count is *withdrawn* when it is reversed, and *superseded* when something late
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from distinv.inventory.apply.count_search import Search, movements_after
@@ -31,7 +31,7 @@ from distinv.inventory.state.cells import LevelCell
 from distinv.wire.versions import Since
 
 
-class Change(NamedTuple):
+class Change(msgspec.Struct, frozen=True, gc=False):
     """The result of adding events to a level."""
 
     events: Sequence[Event]
@@ -96,7 +96,7 @@ def undo_last_count(
     recount = line.effect.recounts[line.index]
     if recount.after is None or recount.after.applied_seq != seq:
         return None  # The booking's count did not become the level's last one.
-    if not has_kept_unit(transaction.tables, cell.item.sku, seq):
+    if cell.item.version >= seq and not has_kept_unit(transaction.tables, cell.item.sku, seq):
         return None
     return Change(new, new[0].delta, last_before=recount.after, last_after=recount.before)
 
@@ -151,7 +151,7 @@ def change_by_count(
         becomes_last = before is None or count > Count.of_last(before)
     after = count.as_last() if becomes_last else before
     event = Event(delta or 0, (), overwrites=1, count=count)
-    return Change([event], event.delta, before, after)
+    return Change((event,), event.delta, before, after)
 
 
 # --- storing changes --------------------------------------------------------------------------
@@ -162,11 +162,14 @@ def store_counts(
 ) -> tuple[Recount, ...]:
     """Store the levels' new last counts, and return the `recounts` of their effect."""
     last_counts = transaction.tables.last_counts
-    recounts = []
+    before, after, recounts = {}, {}, []
     for cell, change in changes.items():
-        transaction.add_undo(last_counts.put, cell.key, change.last_before)
-        last_counts.put(cell.key, change.last_after)
+        key = cell.key
+        before[key] = change.last_before
+        after[key] = change.last_after
         recounts.append(Recount(change.last_before, change.last_after))
+    transaction.add_undo(last_counts.put_many, before)
+    last_counts.put_many(after)
     return tuple(recounts)
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import NamedTuple
 
+from distinv._util.work import reporting_work
 from distinv.inventory.apply import counting, protocol_3_reversals
 from distinv.inventory.apply.allowances import Allowance, Totals
 from distinv.inventory.apply.late import MovementRecorder, already_counted
@@ -201,8 +202,10 @@ def _deltas(
     """Return the change to book at each level. A level is listed even if its change is 0."""
     tables = transaction.tables
     record = allowance.record
+    for location, skus in _skus_by_location(wanted).items():
+        tables.preload(skus, operation.destination or location)
     deltas: Deltas = {}
-    for line_id, units in wanted.items():
+    for line_id, units in reporting_work(wanted.items()):
         direction = allowance.lines[line_id].direction
         if not direction:
             # A line that changed nothing must not prevent the reversal of the others.
@@ -215,6 +218,13 @@ def _deltas(
         deltas[cell] = deltas.get(cell, 0) + delta
     check_reversible(transaction, record, [cell.item for cell in deltas])
     return deltas
+
+
+def _skus_by_location(lines: Totals) -> dict[str, list[str]]:
+    skus: dict[str, list[str]] = {}
+    for sku, location, _ in lines:
+        skus.setdefault(location, []).append(sku)
+    return skus
 
 
 # --- booking ----------------------------------------------------------------------------------
@@ -264,6 +274,8 @@ def _check_part_is_unambiguous(transaction: Transaction, reversal: _Reversal) ->
     part, that is only harmless if the events are ordinary movements that happened at the same time.
     """
     split_levels = reversal.allowance.split_levels(reversal.wanted)
+    if not split_levels:
+        return
     timeline = Timeline.of(transaction)
     for cell, delta in reversal.deltas.items():
         if cell.key not in split_levels:
@@ -285,7 +297,7 @@ def _corrected_levels(
     mistake = timeline.index(reversal.allowance.record)
     is_last = reversal.allowance.is_completed_by(reversal.totals_after)
     changes: dict[LevelCell, counting.Change] = {}
-    for cell, delta in reversal.deltas.items():
+    for cell, delta in reporting_work(reversal.deltas.items()):
         events = timeline.correction(mistake, cell.key, delta, is_last=is_last)
         change = counting.undo_last_count(transaction, cell, mistake, events)
         if change is None:

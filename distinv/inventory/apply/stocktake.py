@@ -15,6 +15,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from distinv._util.work import reporting_work
 from distinv.inventory.apply import counting, protocol_3_counts, stocktake_rows, stocktake_steps
 from distinv.inventory.apply.timeline import Count, Timeline
 from distinv.inventory.apply.transaction import (
@@ -81,6 +82,8 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
             seq=transaction.seq,
             time_us=time_us,
         )
+        if time_us == transaction.time_us and cell.on_hand <= transaction.limits.level_max:
+            return line  # A count of the present expects the present stock.
         return counting.compared(transaction, cell, line)
 
     def date_sum(cell: LevelCell, line: CountLineRow) -> CountLineRow:
@@ -161,7 +164,10 @@ def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfU
     # A superseded line is booked without a change, because it applies if its successor is reversed.
     superseded = [line for line in row.lines if line.superseded]
     lines.update(_comparable_lines(transaction, row.location, superseded))
-    changes = {cell: _change_of(transaction, cell, line) for cell, line in lines.items()}
+    transaction.tables.last_counts.preload([line.sku for line in lines.values()], row.location)
+    changes = {}
+    for cell, line in reporting_work(lines.items()):
+        changes[cell] = _change_of(transaction, cell, line)
     shifts = on_hand_shifts([(cell, change.delta) for cell, change in changes.items()])
     transaction.record(operation.kind, operation.about, shifts, subject)
     transaction.annotate(counting.store_counts(transaction, changes))
@@ -215,7 +221,7 @@ def _comparable_lines(
     tables = transaction.tables
     if tables.find_location(location) is None:
         return
-    for line in lines:
+    for line in reporting_work(lines):
         if not line.seq:
             continue  # A line of protocol 2 has no seq or time.
         item = tables.find_item(line.sku)

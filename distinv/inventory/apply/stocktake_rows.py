@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from distinv._util.work import reporting_work
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import NO_METADATA, Kind, Metadata
 from distinv.inventory.protocol.outcomes import CountLineRow, CountRow, CountState
@@ -90,7 +91,7 @@ def revise_open_lines(
     for row in sorted(affected, key=attrgetter("id")):
         cells_by_sku = cells_by_location[row.location]
         revised: dict[int, CountLineRow] = {}
-        for index in _indexes_of(row, cells_by_sku):
+        for index in reporting_work(_indexes_of(row, cells_by_sku)):
             line = row.lines[index]
             if line.superseded and not with_superseded:
                 continue

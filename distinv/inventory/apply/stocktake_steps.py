@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
+from distinv._util.work import reporting_work
 from distinv.inventory.apply import stocktake_rows
 from distinv.inventory.apply.amounts import Amounts
 from distinv.inventory.apply.holds import release
@@ -62,7 +63,9 @@ def record_lines(
         counted[line.sku] = counted.get(line.sku, 0) + line.quantity
     old_lines = {line.sku: line for line in row.lines}
     new_lines: dict[str, CountLineRow] = {}
-    for sku, quantity in sorted(counted.items()):
+    transaction.tables.preload(counted, row.location)
+    for sku in reporting_work(sorted(counted)):
+        quantity = counted[sku]
         cell = transaction.tables.level(sku, row.location)
         if isinstance(operation, AddToCount) and sku in old_lines:
             summed = _with_units_added(transaction, old_lines[sku], cell, quantity)
@@ -111,9 +114,11 @@ def find_reviewed(
 
 def valid_lines(transaction: Transaction, row: CountRow) -> dict[LevelCell, CountLineRow]:
     """Return the lines that are not superseded. Reject the command if a unit has changed."""
+    skus = [line.sku for line in row.lines if not line.superseded]
+    transaction.tables.preload(skus, row.location)
     level = transaction.tables.level
     lines = {level(line.sku, row.location): line for line in row.lines if not line.superseded}
-    for cell, line in lines.items():
+    for cell, line in reporting_work(lines.items()):
         check_counted_unit(line, cell.item)
     return lines
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from distinv._util.work import report_work
 from distinv.inventory.apply.landmarks import Landmarks, states_that_goods_moved
 from distinv.inventory.apply.late import GRACE_US, late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
@@ -187,6 +188,7 @@ class Booking(msgspec.Struct, gc=False):
 
     def _index_lines(self, effect: Effect) -> None:
         """Add the lines of the next effect under their levels, and note those that it counted."""
+        report_work()
         times = (_time_of(self.record, effect),)
         for index, row in enumerate(effect.lines):
             key = row.sku, row.location
@@ -418,10 +420,12 @@ class Timeline:
         """
         if depth > _DEPTH_MAX:
             raise OperationRejected(Reason.HISTORY_TOO_LONG)
-        if key not in booking.events:
-            booking.events[key] = list(self._read_events(booking, key, depth))
-        self.charge(len(booking.events[key]))
-        return booking.events[key]
+        events = booking.events.get(key)
+        if events is None:
+            events = list(self._read_events(booking, key, depth))
+            booking.events[key] = events
+        self.charge(len(events))
+        return events
 
     def correction(
         self, mistake: Booking, key: LevelKey, delta: int, depth: int = 0, *, is_last: bool
@@ -433,6 +437,8 @@ class Timeline:
         completes the command's reversal.
         """
         events = self.events(mistake, key, depth)
+        if len(events) == 1 and delta == -events[0].delta:  # This is by far the most common case.
+            return [events[0].inverse()]
         inverses = [event.inverse() for event in reversed(events)]
         remainder = delta + sum([event.delta for event in events])
         if not remainder:

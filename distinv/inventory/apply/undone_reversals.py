@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import TypeAlias
 
+from distinv._util.work import reporting_work
 from distinv.inventory.apply.allowances import (
     Allowance,
     LineId,
@@ -139,7 +140,7 @@ class _Undo:
     ) -> Totals:
         """Return an earlier command's totals without the part of `used` that is undone now."""
         totals = dict(current)
-        for line_id, line in original.lines.items():
+        for line_id, line in reporting_work(original.lines.items()):
             share = self._newly_undone(line_id, line.direction, used, depth)
             if not share:
                 continue

@@ -42,6 +42,8 @@ Stored: TypeAlias = tuple[Any, ...]
 
 CHECKSUM_MASK = (1 << 31) - 1
 """SQLite stores numbers up to this one in four bytes."""
+BULK_ROWS = 8
+"""From this many rows on, `Table.find_many` is worth its setup."""
 _FOUND_AT_ONCE = 64
 _BATCH_SIZES = (16, 16, 32, 64)
 """Rows in the first batches of a bulk scan. They are few, because the caller may stop early."""
@@ -114,16 +116,28 @@ class Table:
         stored = self._seek(key)
         return None if stored is None else self.checked(stored)
 
-    def get_many(self, keys: Sequence[Any]) -> dict[Any, Row]:
-        """Return the rows that exist, by key. The key must have a single column."""
-        found = {}
-        for start in range(0, len(keys), _FOUND_AT_ONCE):
-            some = list(keys[start : start + _FOUND_AT_ONCE])
+    def find_many(self, values: Sequence[Any], *rest: Any) -> Iterator[tuple[Row, int]]:
+        """Yield the rows whose key is one of `values` followed by `rest`, each with its hash.
+
+        Like `select`, this can miss a row, so only `get` proves that a key is absent.
+        """
+        first, *others = self._definition.key
+        conditions = "".join([f" AND {column} = ?" for column in others])
+        for start in range(0, len(values), _FOUND_AT_ONCE):
+            some = list(values[start : start + _FOUND_AT_ONCE])
             # Padding to a power of two limits the number of different statements.
             some += some[: (1 << (len(some) - 1).bit_length()) - len(some)]
-            where = f"WHERE {self._definition.key[0]} IN (?{', ?' * (len(some) - 1)})"
-            for row in self.select(where, *some):
-                found[row[0]] = row
+            select = f"{self._select} WHERE {first} IN (?{', ?' * (len(some) - 1)}){conditions}"
+            for stored in self._database.execute(select, (*some, *rest)).fetchall():
+                row = stored[:-2]
+                hashed = self.hash_of(row)
+                if stored[-1] != hashed & CHECKSUM_MASK:
+                    self.checked(stored)  # This accepts only a plain row.
+                yield row, hashed
+
+    def get_many(self, keys: Sequence[Any]) -> dict[Any, Row]:
+        """Return the rows that exist, by key. The key must have a single column."""
+        found = {row[0]: row for row, _ in self.find_many(keys)}
         for key in keys:
             if key not in found and (missed := self.get(key)):
                 found[key] = missed
@@ -383,24 +397,45 @@ class Table:
 
     def delete_many(self, keys: Iterable[Key]) -> None:
         """Delete the rows of those whole keys that exist. The keys must be in ascending order."""
-        rows, following = [], None
+        rows, changes = [], []
         links: list[tuple[Key, Stored | None]] = []
-        for key in keys:
-            is_adjacent = following is not None and self.key_of(following) == key
-            stored = following if is_adjacent else self._seek(key)
-            if stored is None or self.key_of(stored) != key:
-                continue
-            rows.append(self.checked(stored))
-            following = self._following(key)
-            if following is None or not self.follows(key, following):
-                self._check_link(key, following)
-            links.append((links.pop()[0] if is_adjacent else self._previous(stored), following))
+        for stored, following in self._with_following(keys):
+            row = stored[:-2]
+            hashed = self.hash_of(row)
+            if stored[-1] != hashed & CHECKSUM_MASK:
+                self.checked(stored)  # This accepts only a plain row.
+            rows.append(row)
+            changes.append(-hashed)
+            if links and links[-1][1] == stored:  # The row before is deleted too.
+                previous, _ = links.pop()
+            else:
+                previous = self._previous(stored)
+            links.append((previous, following))
         if rows:
-            self._count(rows, [-self.hash_of(row) for row in rows])
+            self._count(rows, changes)
             self._link(links[::-1])  # Only the first link to a plain row has the new last key.
             delete = f"DELETE FROM {self.name} {self._where_key}"
             if self._database.executemany(delete, map(self.key_of, rows)).rowcount != len(rows):
                 raise self._damaged(rows[0], "is out of order")
+
+    def _with_following(self, keys: Iterable[Key]) -> Iterator[tuple[Stored, Stored | None]]:
+        """Yield the row of each key that exists, and the next row. Neighbors share one query."""
+        size = self._key_size
+        stored: Stored | None = None
+        for key in keys:
+            if stored is None or stored[:size] != key:
+                if self.summary.complete and _less(self.summary.last, key):
+                    return
+                cursor = self.unchecked(">=", key)
+                stored = cursor.fetchone()
+            if stored is None or stored[:size] != key:
+                self._check_start(key, stored)
+                continue
+            following = cursor.fetchone()
+            if following is None or following[-2] != self._link_of(key, following):
+                self._check_link(key, following)
+            yield stored, following
+            stored = following
 
     def convert(self, rows: list[Row]) -> None:
         """Add links and checksums to the first plain rows."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TypeAlias
 
 import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
+from distinv.inventory.database.table import BULK_ROWS
 from distinv.inventory.protocol.history import LastCount
 
 Quantities: TypeAlias = tuple[tuple[str, str, int], ...]
@@ -20,22 +22,58 @@ class LastCounts:
     def __init__(self, database: Database) -> None:
         self._table = database.last_counts
         self.changed: dict[tuple[str, str], LastCount | None] = {}
+        self._preloaded: dict[tuple[str, str], tuple[LastCount, int]] = {}
+        """The written counts that `preload` has found, each with the hash of its row."""
+
+    def preload(self, skus: Sequence[str], location: str) -> None:
+        """Read many counts that are about to change, so that `get` and `write` need no lookups."""
+        if len(skus) >= BULK_ROWS:
+            for row, hashed in self._table.find_many(skus, location):
+                self._preloaded[row[:2]] = LastCount(*row[2:]), hashed
 
     def get(self, key: tuple[str, str]) -> LastCount | None:
         """Return the last count of a (sku, location) pair."""
         if key in self.changed:
             return self.changed[key]
+        if key in self._preloaded:
+            count, _ = self._preloaded[key]
+            return count
         row = self._table.get(*key)
         return None if row is None else LastCount(*row[2:])
 
     def put(self, key: tuple[str, str], count: LastCount | None) -> None:
         self.changed[key] = count
 
+    def put_many(self, counts: dict[tuple[str, str], LastCount | None]) -> None:
+        self.changed.update(counts)
+
     def write(self) -> None:
         """Write the changes in the open transaction."""
-        self._table.delete_many(sorted(key for key, count in self.changed.items() if count is None))
-        self._table.put((*key, *count) for key, count in self.changed.items() if count is not None)
+        self._preload_changed()
+        removed, replaced, old_hashes, others = [], [], [], []
+        for key, count in self.changed.items():
+            if count is None:
+                removed.append(key)
+            elif key in self._preloaded:
+                _, old_hash = self._preloaded[key]
+                replaced.append(key + count)
+                old_hashes.append(old_hash)
+            else:
+                others.append(key + count)
+        self._table.delete_many(sorted(removed))
+        self._table.update(replaced, old_hashes)
+        self._table.put(others)
+        self._preloaded = {}
         self.changed = {}
+
+    def _preload_changed(self) -> None:
+        skus_by_location: dict[str, list[str]] = {}
+        for key, count in self.changed.items():
+            if count is not None and key not in self._preloaded:
+                sku, location = key
+                skus_by_location.setdefault(location, []).append(sku)
+        for location, skus in skus_by_location.items():
+            self.preload(skus, location)
 
 
 class PartialReversals:

@@ -9,25 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 from operator import attrgetter
-from sys import intern
 from typing import Any, TypeAlias
 
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database, StoreState
-from distinv.inventory.database.table import CHECKSUM_MASK, Row
+from distinv.inventory.database.table import BULK_ROWS, CHECKSUM_MASK, Row
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.backorders import Backorders
-from distinv.inventory.state.cells import (
-    DIGEST_MODULUS,
-    NO_ATTRIBUTES,
-    ItemCell,
-    LevelCell,
-    LocationCell,
-)
+from distinv.inventory.state.cells import DIGEST_MODULUS, ItemCell, LevelCell, LocationCell
+from distinv.inventory.state.item_cells import item_cell, load_item_cells
 from distinv.inventory.state.item_rows import BarcodeIndex, item_row, stored_item
 from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.inventory.state.numbered import NumberedTable
@@ -184,6 +178,18 @@ class Tables:
         cell.item, cell.location = item, location_cell
         return cell
 
+    def preload(self, skus: Collection[str], location: str) -> None:
+        """Cache the stored levels of many items at once, which is faster than one at a time."""
+        if len(skus) < BULK_ROWS or location not in self._locations:
+            return
+        self.begin_reads()
+        unknown = [sku for sku in skus if sku not in self._items and sku not in self._old_items]
+        self._items.update(load_item_cells(self.database, unknown))
+        cached = self._levels.get(location, _NONE)
+        missing = [sku for sku in skus if sku not in cached and self.find_item(sku)]
+        for row, _ in self.database.levels.find_many(missing, location):
+            self.level(row[0], row[1], row)
+
     def summed(
         self, lines: tuple[LineRow, ...], default_location: str
     ) -> Collection[tuple[LevelCell, int]]:
@@ -265,21 +271,7 @@ class Tables:
     def _load_item(self, sku: str) -> ItemCell | None:
         self.begin_reads()
         row = self.database.items.get(sku)
-        return None if row is None else self._item_of(sku, row)
-
-    def _item_of(self, sku: str, row: Row) -> ItemCell:
-        item = item_row(row)
-        return ItemCell(
-            sku,
-            item.name,
-            intern(item.unit),
-            item.scale,
-            item.attributes or NO_ATTRIBUTES,
-            item.discontinued,
-            item.version,
-            item.barcodes,
-            threshold=self.thresholds.load(sku),
-        )
+        return None if row is None else item_cell(sku, row, self.thresholds.load(sku))
 
     def _load_both(self, sku: str, location: str) -> Row | None:
         """Load an uncached item and its level at `location` with a single SQL query.
@@ -294,7 +286,8 @@ class Tables:
         item, level = both[:_ITEM_COLUMNS], both[_ITEM_COLUMNS:]
         if level[:2] != (sku, location) or item[0] != sku:
             return None
-        self._items[sku] = self._item_of(sku, database.items.checked(item))
+        row = database.items.checked(item)
+        self._items[sku] = item_cell(sku, row, self.thresholds.load(sku))
         return database.levels.checked(level)
 
     def _load_level(self, item: ItemCell, location: LocationCell, row: Row | None) -> LevelCell:

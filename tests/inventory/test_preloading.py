@@ -1,0 +1,38 @@
+"""Stocktakes and reversals load their rows in bulk, with the same results as one at a time."""
+
+from contextlib import closing
+
+from history_kit import IMPOSSIBLE, History
+
+from distinv import calls
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.state import side_tables, tables
+
+
+def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, monkeypatch):
+    shop = History(5, tmp_path / "store")
+    skus = shop.put_items(70)
+
+    def run_after_restart(*steps):
+        shop.machine.close()
+        shop.machine = StateMachine(shop.machine.path)
+        shop.attempt(calls.receive({skus[1]: 1}))  # This level is newer than its row.
+        shop.rejection(*steps, IMPOSSIBLE)
+        return shop.run(*steps)
+
+    shop.run(calls.receive(dict.fromkeys(skus[:60], 5)))
+    shop.run(*[calls.set_thresholds(sku, reorder_point=4) for sku in skus[::2]])
+    shop.run(calls.backorder({skus[0]: 9}))
+    applied = []
+    for units, location in (3, "main"), (1, "back"), (2, "main"):
+        stocktake = shop.open_stocktake(location)
+        run_after_restart(calls.record_count(stocktake, dict.fromkeys(skus[:-units], units)))
+        applied.append(run_after_restart(calls.apply_count(stocktake)))
+    for seq in reversed(applied):
+        run_after_restart(calls.reverse(seq))
+    with closing(shop.machine), closing(StateMachine()) as replica:
+        assert shop.machine.problems() == []
+        monkeypatch.setattr(tables, "BULK_ROWS", 1_000)
+        monkeypatch.setattr(side_tables, "BULK_ROWS", 1_000)
+        shop.replay(replica)
+        assert replica.state_digest() == shop.machine.state_digest()
