@@ -20,6 +20,7 @@ LONG = {
     "below": queries.list_levels(below=6),
     "reorder points": queries.list_reorder_points(),
     "low stock": queries.list_low_stock(),
+    "uncounted": queries.list_uncounted(1),
     "reservations": queries.list_reservations(),
 }
 
@@ -36,6 +37,7 @@ def log(tmp_path, monkeypatch):
     monkeypatch.setattr(listing, "STEP_ROWS", 2)
     with TillLog(tmp_path / "store") as log:
         stock(log, 3)
+        log.run(calls.open_count(location="bin-1"))
         for sku in SKUS:
             log.run(calls.set_thresholds(sku, reorder_point=100))
             log.run(calls.reserve({sku: 1}, location="bin-1"))

@@ -6,7 +6,7 @@ and continue on another one that shows the same state (`database/frozen.py`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping
 from functools import cache
 from itertools import takewhile
 from typing import Protocol
@@ -16,7 +16,7 @@ import msgspec
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database
 from distinv.inventory.database.table import Key, Row, Table
-from distinv.inventory.protocol.outcomes import LevelRow, ReservationRow, ThresholdRow
+from distinv.inventory.protocol.outcomes import CountRow, LevelRow, ReservationRow, ThresholdRow
 from distinv.inventory.protocol.queries import (
     LevelListQuery,
     Levels,
@@ -26,6 +26,7 @@ from distinv.inventory.protocol.queries import (
     ReorderPointsQuery,
     Reservations,
     ReservationsQuery,
+    UncountedQuery,
 )
 from distinv.inventory.state.cells import COUNT_MAX, LocationCell
 from distinv.inventory.state.numbered import NumberedTable
@@ -62,7 +63,7 @@ class View(msgspec.Struct):
     def available(self, level: Row) -> int:
         sku, location, on_hand, reserved, committed, _, _ = level
         surplus: int = on_hand - reserved - committed - self.waiting.get((sku, location), 0)
-        return max(0, surplus)
+        return surplus if surplus > 0 else 0
 
 
 class Pager(Protocol):
@@ -109,14 +110,15 @@ class LevelPager:
 
     def _candidates(self, levels: Table) -> Iterator[Row]:
         query = self._query
-        if query.location is not None:
-            rows = _levels_around(levels, query.location, _start_of(query.prefix, self._after))
-            return _while_prefix(rows, query.prefix)
+        start = _start_of(query.prefix, self._after)
         has_read_much = self._after != query.after
-        if has_read_much or (query.limit >= _BULK_FROM and not query.prefix):
-            rows = levels.bulk_scan(_start_of(query.prefix, self._after))
-            return _while_prefix(rows, query.prefix)
-        return rows_by_sku(levels, query.prefix, self._after)
+        if query.location is not None:
+            rows = _levels_around(levels, query.location, start)
+        elif has_read_much or (query.limit >= _BULK_FROM and not query.prefix):
+            rows = levels.bulk_scan(start)
+        else:
+            rows = levels.scan(start)
+        return _while_prefix(rows, query.prefix)
 
 
 def _is_in_catalog(view: View, sku: str, location: str) -> bool:
@@ -166,13 +168,42 @@ def _next_candidate(level: Row, wanted_location: str) -> Key:
 def _start_of(prefix: str, after: tuple[str, str] | None) -> Key:
     """Return the lowest key of a level that has a prefix and follows a cursor."""
     if after is None:
-        return (prefix,)
+        return (prefix,) if prefix else ()
     sku, location = after
     return max((prefix,), (sku, _successor(location)))
 
 
 def _successor(text: str) -> str:
     return text + "\0"
+
+
+class UncountedPager:
+    """Builds a page of the levels that a stocktake lacks, from a page of `most` levels."""
+
+    def __init__(
+        self,
+        query: UncountedQuery,
+        count: CountRow,
+        limits: Limits,
+        most: int,
+        recent: Container[str] = (),
+    ) -> None:
+        self._limit = query.limit
+        self._counted = {line.sku for line in count.lines}
+        self._recent = recent
+        levels = LevelListQuery(query.prefix, count.location, None, query.after, most)
+        self._levels = LevelPager(levels, limits)
+
+    def step(self, view: View) -> Levels | None:
+        page = self._levels.step(view)
+        if page is None:
+            return None
+        rows = [row for row in page.levels if row.on_hand and row.sku not in self._counted]
+        rows = [row for row in rows if row.sku not in self._recent]
+        if len(rows) <= self._limit:
+            return Levels(view.seq, tuple(rows), page.next)
+        last = rows[self._limit - 1]
+        return Levels(view.seq, tuple(rows[: self._limit]), (last.sku, last.location))
 
 
 class ThresholdPager:

@@ -86,6 +86,7 @@ from distinv.inventory.state.listing import (
     Pager,
     ReservationPager,
     ThresholdPager,
+    UncountedPager,
     View,
     rows_by_sku,
 )
@@ -129,7 +130,17 @@ class Reader:
             case ReservationsQuery(id=None, reference=None):
                 if query.state is None or query.state >= State.FULFILLED:
                     return ReservationPager(query, self._limits, self._tables.reservations.rows)
+            case UncountedQuery():
+                return self._uncounted_pager(query)
         return None
+
+    def _uncounted_pager(self, query: UncountedQuery) -> Pager | None:
+        if isinstance(query, UncountedSinceQuery):
+            return None  # The recent counts are not part of a view.
+        count = self._tables.counts.get(query.count)
+        if count is None or self._tables.find_location(count.location) is None:
+            return None
+        return UncountedPager(query, count, self._limits, self._limits.page_rows)
 
     def view(self) -> View:
         """Return the current state for a pager. It is valid until the next entry is applied."""
@@ -250,22 +261,18 @@ class Reader:
     def uncounted(self, query: UncountedQuery) -> Levels:
         """List the levels that a stocktake lacks. The page may be short or empty."""
         (count,) = self.counts(CountsQuery(query.count)).counts
-        counted = {line.sku for line in count.lines}
         most = self._limits.page_rows
         recent: Container[str] = ()
         if isinstance(query, UncountedSinceQuery):
             recent = RecentCounts(self._tables, count.location, query.since_us)
             most = min(most, recent.levels_per_page)
-        page = self.level_list(
-            LevelListQuery(query.prefix, count.location, None, query.after, most)
-        )
-        rows = [row for row in page.levels if row.on_hand and row.sku not in counted]
-        rows = [row for row in rows if row.sku not in recent]
-        if len(rows) <= query.limit:
-            return Levels(self.seq, tuple(rows), page.next)
-        return Levels(
-            self.seq, tuple(rows[: query.limit]), (rows[query.limit - 1].sku, count.location)
-        )
+        self._tables.location(count.location)
+        view = self.view()
+        pager = UncountedPager(query, count, self._limits, most, recent)
+        page = None
+        while page is None:
+            page = pager.step(view)
+        return page
 
     def ledger(self, query: LedgerQuery) -> LedgerPage:
         for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
@@ -447,7 +454,9 @@ class Reader:
         return DigestValue(self.seq, stock_digest(self._tables.database))
 
 
-PAGED = frozenset({LevelListQuery, LowStockQuery, ReorderPointsQuery, ReservationsQuery})
+PAGED = frozenset(
+    {LevelListQuery, LowStockQuery, ReorderPointsQuery, ReservationsQuery, UncountedQuery}
+)
 """The types of the queries that may have a `Reader.pager`."""
 
 _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
