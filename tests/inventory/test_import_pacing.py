@@ -8,34 +8,49 @@ from distinv import InventoryStore
 from distinv.api.backend import backend_of
 from distinv.files.booking import batches, pacing
 
+SKUS = "ABCDEFGHIJKL"
+
+
+class Link:
+    """Adds virtual time to a backend, whose server applies one batch after the other."""
+
+    def __init__(self, backend, round_trip_us, batch_us):
+        self.now = 0
+        self.most_in_flight = 0
+        self._round_trip_us, self._batch_us = round_trip_us, batch_us
+        self._replies_at = []
+        self._begin, self._end, self._query = backend.begin, backend.end, backend.query
+        backend.begin, backend.end, backend.query = self.begin, self.end, self.query
+
+    def begin(self, *arguments):
+        earliest = max([self.now + self._round_trip_us, *self._replies_at])
+        self._replies_at.append(earliest + self._batch_us)
+        self.most_in_flight = max(self.most_in_flight, len(self._replies_at))
+        return self._begin(*arguments)
+
+    def end(self, begun):
+        self.now = max(self.now, self._replies_at.pop(0))
+        return self._end(begun)
+
+    def query(self, prepared):
+        self.now += self._round_trip_us
+        return self._query(prepared)
+
 
 @pytest.mark.parametrize(
-    ("round_trips_ms", "expected"),
-    [([1], 1), ([200, 2], 1), ([20, 90, 90], 2), ([200, 200, 200], 4)],
+    ("round_trip_ms", "batch_ms", "expected"), [(1, 30, 1), (50, 200, 1), (50, 90, 2), (100, 30, 4)]
 )
-def test_batches_in_flight_follow_the_shortest_round_trip(
-    tmp_path, monkeypatch, round_trips_ms, expected
+def test_batches_in_flight_only_cover_the_round_trip(
+    tmp_path, monkeypatch, round_trip_ms, batch_ms, expected
 ):
-    times_us = iter([time for trip in round_trips_ms for time in (0, trip * 1_000)])
-    monkeypatch.setattr(pacing, "monotonic_us", lambda: next(times_us))
     monkeypatch.setattr(batches, "BATCH_ROWS", 1)
     path = tmp_path / "delivery.csv"
-    path.write_text("sku,quantity\n" + "".join(f"{sku},2\n" for sku in "ABCDEF"))
-    in_flight = [0]
+    path.write_text("sku,quantity\n" + "".join(f"{sku},2\n" for sku in SKUS))
     with InventoryStore() as store:
-        for sku in "ABCDEF":
+        for sku in SKUS:
             store.put_item(sku)
-        backend = backend_of(store)
-
-        def counting(method, step):
-            def counted(*arguments):
-                in_flight.append(in_flight[-1] + step)
-                return method(*arguments)
-
-            return counted
-
-        monkeypatch.setattr(backend, "begin", counting(backend.begin, +1))
-        monkeypatch.setattr(backend, "end", counting(backend.end, -1))
+        link = Link(backend_of(store), round_trip_ms * 1_000, batch_ms * 1_000)
+        monkeypatch.setattr(pacing, "monotonic_us", lambda: link.now)
         store.import_file(path, kind="receive")
-        assert [level.on_hand for level in store.iter_levels()] == [2] * 6
-    assert max(in_flight) == expected
+        assert [level.on_hand for level in store.iter_levels()] == [2] * len(SKUS)
+    assert link.most_in_flight == expected

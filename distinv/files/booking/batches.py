@@ -17,7 +17,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
 from typing import Any
 
 from attrs import evolve, frozen
@@ -49,7 +48,7 @@ from distinv.files.booking.importing import (
     in_parts,
 )
 from distinv.files.booking.marks import SPLIT, note_of_import, note_of_unkeyed_row
-from distinv.files.booking.pacing import batches_in_flight
+from distinv.files.booking.pacing import Pacing
 from distinv.files.booking.reimport import without_booked
 from distinv.files.booking.tally import WITH_A_TOTAL
 from distinv.files.checking.names import Problem
@@ -74,7 +73,6 @@ from distinv.inventory.protocol.rejections import Reason, reason_of
 
 BATCH_ROWS = 500
 """Maximum number of rows per batch. Reruns rely on it, so it must never change."""
-_FEW_BATCHES = 4
 
 
 @frozen
@@ -277,11 +275,12 @@ class BatchImport(Import):
             await suspend_ownership(self._backend, self._spool)
         await self._create_locations()
         in_flight: deque[_InFlight] = deque()
-        in_flight_max = await self._in_flight_max()
+        pacing = Pacing(self._backend)
         is_first = True
         async for batch in PartReader(self._backend, self._parts()):
-            while self._must_wait_for(in_flight, in_flight_max):
+            while self._must_wait_for(in_flight, pacing.in_flight_max):
                 await self._complete_oldest(in_flight, show)
+                await pacing.on_completed()
             if self._has_id_conflict or (self.tally.rejected and not skip):
                 break
             if is_first and batch.number > 1:
@@ -289,30 +288,21 @@ class BatchImport(Import):
             is_first = False
             if batch.rows:
                 await self._create_items(batch)
+                pacing.on_sending()
                 in_flight.append(_InFlight(batch, await self._begin(batch)))
             else:
                 await self._use_up_key(batch)
         while in_flight:
             await self._complete_oldest(in_flight, show)
 
-    async def _in_flight_max(self) -> int:
-        """Return the number of batches that may await their outcome together."""
-        if self._is_rerun:
-            return 1  # A rerun must stop at the first batch that differs from the earlier run.
-        if await self._backend.run_blocking(self._has_few_batches):
-            return 1
-        return await batches_in_flight(self._backend)
-
-    def _has_few_batches(self) -> bool:
-        """Return whether measuring a slow link would cost more round trips than it can save."""
-        return next(islice(self._spool, _FEW_BATCHES * BATCH_ROWS, None), None) is None
-
     def _must_wait_for(self, in_flight: Sequence[_InFlight], in_flight_max: int) -> bool:
         """Return whether a batch must complete before the next one can be sent."""
         if not in_flight:
             return False
+        if self._is_rerun:
+            return True  # A rerun must stop at the first batch that differs from the earlier run.
         # A batch that may be sent again in another order must not be overtaken.
-        return len(in_flight) == in_flight_max or self.depends_on_order(in_flight[-1].batch)
+        return len(in_flight) >= in_flight_max or self.depends_on_order(in_flight[-1].batch)
 
     async def _complete_oldest(self, in_flight: deque[_InFlight], show: ShowProgress) -> None:
         """Wait for the earliest batch in flight, which makes room for the next."""

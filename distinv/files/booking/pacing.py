@@ -9,30 +9,47 @@ The batches cannot be made smaller instead, because reruns of earlier imports re
 
 from __future__ import annotations
 
+from collections import deque
 from contextlib import suppress
+from math import ceil
 
 from distinv._util.clock import monotonic_us
 from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.config import MILLISECOND
 from distinv.errors import DistinvError
 from distinv.files.booking.importing import IN_FLIGHT_MAX
 
-_BATCH_US = 15 * MILLISECOND
-"""Time for which a cheap batch keeps a server busy."""
+_ROUND_TRIPS = 3
+"""The work to keep in flight, in round trips. Servers then idle for at most a third of the time."""
 _PROBES_MAX = 3
 """Number of round trips to measure, because a busy server looks like a slow link."""
 
 
-async def batches_in_flight(backend: Backend) -> int:
-    """Return how many batches it takes to keep the servers busy for a round trip."""
-    batches = IN_FLIGHT_MAX
-    with suppress(DistinvError):  # The batches have their own retries and errors.
-        for _ in range(_PROBES_MAX):
-            asked_at = monotonic_us()
-            await backend.query(query_builders.unknown(skus=()))
-            round_trip_us = monotonic_us() - asked_at
-            batches = min(batches, 1 + round_trip_us // _BATCH_US)
-            if batches == 1:
-                break
-    return batches
+class Pacing:
+    """Adapts the number of batches in flight to the time that they take."""
+
+    def __init__(self, backend: Backend) -> None:
+        self.in_flight_max = 1
+        self._backend = backend
+        self._round_trips_us: list[int] = []
+        self._sent: deque[tuple[int, int]] = deque()
+        """For each batch in flight, the time when it was sent, and its place in the queue then."""
+
+    def on_sending(self) -> None:
+        self._sent.append((monotonic_us(), len(self._sent) + 1))
+
+    async def on_completed(self) -> None:
+        """Update `in_flight_max` after the oldest batch has completed."""
+        sent_at, place = self._sent.popleft()
+        batch_us = max(1, (monotonic_us() - sent_at) // place)
+        if not self._sent and len(self._round_trips_us) < _PROBES_MAX:
+            await self._measure_round_trip()
+        wanted = ceil(_ROUND_TRIPS * min(self._round_trips_us, default=0) / batch_us)
+        self.in_flight_max = max(1, min(wanted, IN_FLIGHT_MAX))
+
+    async def _measure_round_trip(self) -> None:
+        """Time a query that reads nothing. Like a command, it needs a quorum."""
+        asked_at = monotonic_us()
+        with suppress(DistinvError):  # The batches have their own retries and errors.
+            await self._backend.query(query_builders.unknown(skus=()))
+            self._round_trips_us.append(monotonic_us() - asked_at)
