@@ -14,7 +14,7 @@ from distinv.inventory.protocol.outcomes import CountRow
 from distinv.inventory.state.tables import Tables
 from distinv.wire.versions import Since
 
-_SEARCHES_PER_PAGE = 5_000
+_SEARCHES_PER_PAGE = 4_000
 """The binary searches in open stocktakes that take a few milliseconds."""
 _SEARCHES_PER_ROW = 20
 """Listing a level and reading its last count cost about as much as this many searches."""
@@ -39,7 +39,8 @@ class RecentCounts:
         """The number of levels that one query can check without holding up the server."""
         return max(1, _SEARCHES_PER_PAGE // (_SEARCHES_PER_ROW + len(self._open)))
 
-    def __contains__(self, sku: str) -> bool:
+    def __contains__(self, sku: object) -> bool:
+        assert isinstance(sku, str)
         last = self._last_counts.get((sku, self._location))
         if last is not None and last.time_us >= self._since_us:
             return True
