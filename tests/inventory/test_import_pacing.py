@@ -19,6 +19,7 @@ class Link:
         self.most_in_flight = 0
         self._round_trip_us, self._batch_us = round_trip_us, batch_us
         self._replies_at = []
+        self._followers_done_at = 0
         self._begin, self._end, self._query = backend.begin, backend.end, backend.query
         backend.begin, backend.end, backend.query = self.begin, self.end, self.query
 
@@ -30,10 +31,11 @@ class Link:
 
     def end(self, begun):
         self.now = max(self.now, self._replies_at.pop(0))
+        self._followers_done_at = self.now + self._batch_us
         return self._end(begun)
 
     def query(self, prepared):
-        self.now += self._round_trip_us
+        self.now = max(self.now, self._followers_done_at) + self._round_trip_us
         return self._query(prepared)
 
 

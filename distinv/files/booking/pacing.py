@@ -22,7 +22,7 @@ from distinv.files.booking.importing import IN_FLIGHT_MAX
 _ROUND_TRIPS = 3
 """The work to keep in flight, in round trips. Servers then idle for at most a third of the time."""
 _PROBES_MAX = 3
-"""Number of round trips to measure, because a busy server looks like a slow link."""
+"""Number of round trips to measure, because followers that still apply a batch look far away."""
 
 
 class Pacing:
@@ -31,6 +31,7 @@ class Pacing:
     def __init__(self, backend: Backend) -> None:
         self.in_flight_max = 1
         self._backend = backend
+        self._probes_left = _PROBES_MAX
         self._round_trips_us: list[int] = []
         self._sent: deque[tuple[int, int]] = deque()
         """For each batch in flight, the time when it was sent, and its place in the queue then."""
@@ -42,13 +43,19 @@ class Pacing:
         """Update `in_flight_max` after the oldest batch has completed."""
         sent_at, place = self._sent.popleft()
         batch_us = max(1, (monotonic_us() - sent_at) // place)
-        if not self._sent and len(self._round_trips_us) < _PROBES_MAX:
+        while self._probes_left and not self._sent and self._batches_needed(batch_us) > 1:
             await self._measure_round_trip()
-        wanted = ceil(_ROUND_TRIPS * min(self._round_trips_us, default=0) / batch_us)
-        self.in_flight_max = max(1, min(wanted, IN_FLIGHT_MAX))
+        self.in_flight_max = self._batches_needed(batch_us)
+
+    def _batches_needed(self, batch_us: int) -> int:
+        if not self._round_trips_us:
+            return IN_FLIGHT_MAX
+        needed = ceil(_ROUND_TRIPS * min(self._round_trips_us) / batch_us)
+        return max(1, min(needed, IN_FLIGHT_MAX))
 
     async def _measure_round_trip(self) -> None:
         """Time a query that reads nothing. Like a command, it needs a quorum."""
+        self._probes_left -= 1
         asked_at = monotonic_us()
         with suppress(DistinvError):  # The batches have their own retries and errors.
             await self._backend.query(query_builders.unknown(skus=()))
