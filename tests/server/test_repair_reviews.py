@@ -324,6 +324,19 @@ def test_silent_majority_is_presumed_to_be_intact(rig):
     assert rig.clients.reads.has_intact_peer
 
 
+@pytest.mark.parametrize("state", ["same", "other"])
+def test_disputed_server_is_presumed_to_be_intact_while_a_silent_one_can_confirm_it(rig, state):
+    """A suspect server with the same state is not disputed, but damaged itself."""
+    now = START + SILENCE
+    rig.repair.on_damage("a bad row")
+    hear(rig, 2, now, state=state, suspect=True)
+    review(rig, now)
+    assert rig.clients.reads.has_intact_peer == (state == "other")
+    hear(rig, 3, now, suspect=True)
+    review(rig, now)
+    assert not rig.clients.reads.has_intact_peer
+
+
 def test_new_server_is_presumed_to_be_intact_for_three_intervals():
     rig, met = Rig(()), START + 10 * INTERVAL
     review(rig, met)
