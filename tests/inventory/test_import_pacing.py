@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from distinv import InventoryStore
+from distinv import InventoryStore, Unavailable
 from distinv.api.backend import backend_of
 from distinv.files.booking import batches, pacing
 
@@ -56,3 +56,18 @@ def test_batches_in_flight_only_cover_the_round_trip(
         store.import_file(path, kind="receive")
         assert [level.on_hand for level in store.iter_levels()] == [2] * len(SKUS)
     assert link.most_in_flight == expected
+
+
+@pytest.mark.anyio
+async def test_outage_costs_only_one_probe():
+    probes = []
+
+    class Unreachable:
+        async def query(self, prepared):
+            probes.append(prepared)
+            raise Unavailable
+
+    pace = pacing.Pacing(Unreachable())
+    pace.on_sending()
+    await pace.on_completed()
+    assert len(probes) == 1

@@ -10,7 +10,6 @@ The batches cannot be made smaller instead, because reruns of earlier imports re
 from __future__ import annotations
 
 from collections import deque
-from contextlib import suppress
 from math import ceil
 
 from distinv._util.clock import monotonic_us
@@ -57,6 +56,9 @@ class Pacing:
         """Time a query that reads nothing. Like a command, it needs a quorum."""
         self._probes_left -= 1
         asked_at = monotonic_us()
-        with suppress(DistinvError):  # The batches have their own retries and errors.
+        try:
             await self._backend.query(query_builders.unknown(skus=()))
+        except DistinvError:  # The batches have their own retries and errors.
+            self._probes_left = 0  # In an outage, each further probe would cost a whole timeout.
+        else:
             self._round_trips_us.append(monotonic_us() - asked_at)
