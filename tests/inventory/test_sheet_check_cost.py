@@ -55,3 +55,11 @@ def test_single_sale_is_found_behind_many_other_movements(shop):
     shop.execute([calls.receive({"A": 1})] * 400)
     with pytest.raises(AnswerNeeded, match="CUP-29"):
         load(shop, dict.fromkeys([*CUPS, "MISTYPED"], 30))
+
+
+def test_sale_is_found_behind_later_movements_that_cancel_out(shop):
+    shop.ship({"CUP-29": 1})
+    shop.execute([calls.receive({"A": 1})] * 40)
+    shop.reverse(shop.ship({"CUP-29": 2}).seq)
+    with pytest.raises(AnswerNeeded, match="CUP-29"):
+        load(shop, dict.fromkeys(CUPS, 30))

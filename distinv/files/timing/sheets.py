@@ -110,6 +110,11 @@ class _Level:
         """Whether booking the figure as of now and at its time could give different stock."""
         return bool(self.moved_after or self.moved_during or self.is_recounted)
 
+    @property
+    def may_hide_change(self) -> bool:
+        """Whether only older entries could explain the figure, as behind a sale and its return."""
+        return not self.is_affected and not self.fits_now and self.overwrite is None
+
 
 class SheetCheck:
     """Compares the figures of a file with the ledger."""
@@ -160,15 +165,16 @@ class SheetCheck:
     async def _read_sample(
         self, levels: list[_Level], limits: Iterable[int], *, is_recent: bool
     ) -> None:
-        """Read some of the levels that the latest entries lack, while they can change the vote."""
+        """Read some of the levels that have not shown a change, while they can change the vote."""
         lead = _lead_of_current(levels)
-        unread = [level for level in levels if level.on_hand is None]
+        unread = [level for level in levels if level.may_hide_change]
         if is_recent and not self._is_brief and abs(lead) <= _SINGLE_LEVELS:
             unread = await self._last_changed_first(unread)
         sample = unread[:_SINGLE_LEVELS]
         for done, level in enumerate(sample):
             if is_recent and abs(lead) > len(sample) - done:
                 return
+            # Any entries that were read before add up to 0, so reading them again is harmless.
             await self._read_level(level, limits)
             lead += _lead_of_current([level])
 
