@@ -10,11 +10,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from hashlib import blake2b
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 from uuid import uuid4
 
+from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api import query_builders
@@ -22,9 +24,10 @@ from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
 from distinv.api.locations import with_outcome
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.splitting import is_too_much_work, send_in_parts
 from distinv.api.unused_times import warn_of_unused_times
-from distinv.api.values import last_count_lines
+from distinv.api.values import Resolution, last_count_lines
 from distinv.errors import DistinvError, IdempotencyKeyReused, OutcomeUnknown, Refused, Rejected
 from distinv.inventory.protocol.commands import (
     AddToCount,
@@ -36,14 +39,21 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import payload_hash
+from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rejections import Reason, error_of, reason_of, with_reason
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import CountLine, Receipt
+from distinv.model import CountLine
+
+_RunQuery: TypeAlias = Callable[[PreparedQuery[Any]], Awaitable[Any]]
 
 _MARK = re.compile("split sheet [0-9a-f]{32}")
 _NEEDS_KEY = (
     "Too much has been booked since then to add these lines in one command. Pass an idempotency "
     "key, so that they can be sent in parts, or send fewer lines at a time."
+)
+_NEEDS_READ = (
+    "Too much has been booked since then to record these lines in one command. Use a credential "
+    "with the right 'read', so that they can be sent in parts, or send fewer lines at a time."
 )
 _REPEAT = "Repeat the call unchanged to record the whole sheet; nothing is counted twice."
 
@@ -79,10 +89,7 @@ class _Part(NamedTuple):
         middle = len(rest) // 2
         halves = []
         for number, lines in enumerate((rest[:middle], rest[middle:])):
-            key = None
-            if self.key is not None:  # It may have the maximum length, so no suffix fits.
-                digest = blake2b(self.key.encode(), digest_size=16).hexdigest()
-                key = f"sheet-{digest}-{mark_seq}-{number}"
+            key = None if self.key is None else _key_of_half(self.key, mark_seq, number)
             if lines:
                 halves.append(_Part(replace(self.operation, lines=lines), key))
         return halves
@@ -141,15 +148,19 @@ class _Recording:
         return not isinstance(rejection, IdempotencyKeyReused)  # An earlier attempt may have begun.
 
     def _check_repeatable(self, rejection: Refused) -> None:
-        """Refuse to add without a key: a repetition would look like a second, equal shelf."""
-        if isinstance(self._sheet.operation, AddToCount) and self._sheet.key is None:
-            error = Rejected(_NEEDS_KEY, seq=rejection.seq)
-            raise with_reason(error, *reason_of(rejection)) from None
+        """Refuse a split that the caller could not safely finish after an interruption."""
+        has_key = self._sheet.key is not None
+        if not has_key and isinstance(self._sheet.operation, AddToCount):
+            message = _NEEDS_KEY  # A repetition would look like a second, equal shelf.
+        elif has_key and not _may_read(self._backend):
+            message = _NEEDS_READ  # `resolve` would take the mark for the whole sheet.
+        else:
+            return
+        raise with_reason(Rejected(message, seq=rejection.seq), *reason_of(rejection)) from None
 
     async def _check_lines(self) -> None:
         """Raise the rejections that can be foreseen, while nothing is recorded yet."""
-        claims = self._backend.claims
-        if claims is not None and not claims.may("read"):
+        if not _may_read(self._backend):
             return
         operation = self._sheet.operation
         skus = {line.sku for line in operation.lines}
@@ -209,15 +220,39 @@ class _Recording:
                     raise
 
 
-async def check_not_split(backend: Backend, key: str, receipt: Receipt, timeout: Timeout) -> None:
-    """Raise OutcomeUnknown if a key has resolved to a mark, which proves only the first line."""
-    if receipt.levels or receipt.reservations:
-        return  # Recording a count changes neither.
-    if backend.is_partitioned or parse_session_key(key) is not None:
-        return  # Partitions have no stocktakes, and only a chosen key is used for a mark.
-    query = replace(query_builders.command_at(receipt.seq), options={"timeout": timeout})
-    history = await backend.query(query)
+async def resolve_parts(backend: Backend, found: Resolution, query: _RunQuery) -> Resolution:
+    """Replace a mark, which proves only the first line, with the outcome of the sheet's last part.
+
+    Parts are sent in order, so the last one proves all others. Raises OutcomeUnknown without it.
+    """
+    if not _may_read(backend) or parse_session_key(found.key) is not None:
+        return found  # Only a caller who can read makes a mark, and only with a chosen key.
+    last = found
+    while isinstance(last.outcome, Accepted) and await _is_mark(last.outcome, query):
+        last = await query(query_builders.resolve(_key_of_half(last.key, last.outcome.seq, 1)))
+        if last.outcome is None:
+            message = f"The sheet was sent in parts, and is not complete. {_REPEAT}"
+            raise OutcomeUnknown(message, idempotency_key=found.key)
+    return evolve(last, key=found.key)
+
+
+async def _is_mark(accepted: Accepted, query: _RunQuery) -> bool:
+    """Look for the reason of a mark in the history, if the command has counted a single line."""
+    if not any(len(stocktake.lines) == 1 for stocktake in accepted.counts):
+        return False
+    history = await query(query_builders.command_at(accepted.seq))
     for row in history.rows:
         for effect in effects_of(row):
             if effect.kind == Kind.RECORD_COUNT and _MARK.fullmatch(effect.about.reason):
-                raise OutcomeUnknown(f"The sheet was sent in parts. {_REPEAT}", idempotency_key=key)
+                return True
+    return False
+
+
+def _key_of_half(key: str, mark_seq: int, number: int) -> str:
+    """Derive the key of half 0 or 1. `key` may have the maximum length, so no suffix fits."""
+    digest = blake2b(key.encode(), digest_size=16).hexdigest()
+    return f"sheet-{digest}-{mark_seq}-{number}"
+
+
+def _may_read(backend: Backend) -> bool:
+    return backend.claims is None or backend.claims.may("read")

@@ -20,6 +20,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
+from distinv.api.count_sheets import resolve_parts
 from distinv.api.locations import needs_fallback, without_ensure
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError, Resolution
@@ -216,7 +217,9 @@ class ClientBackend(Backend):
         query_builders.resolve(key)  # Validates the key.
 
         async def lookup() -> Receipt | RejectionError | None:
-            return (await self._decide(key, deadline)).conclude()
+            found = await self._decide(key, deadline)
+            found = await resolve_parts(self, found, partial(self._query_until, deadline=deadline))
+            return found.conclude()
 
         return await self.attempts.resolve(key, partial(self.fence, key, deadline), lookup)
 

@@ -15,7 +15,6 @@ from typing import Literal
 from uuid import UUID
 
 from distinv.api.arguments import text_id
-from distinv.api.count_sheets import check_not_split
 from distinv.api.values import RejectionError
 from distinv.layout import Layout
 from distinv.methods.async_methods import AsyncMethods
@@ -55,12 +54,9 @@ class AsyncInventory(AsyncMethods):
 
         Raises:
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
-                the key in flight. Or the key is that of a `record_count` that was sent in parts.
+                the key in flight. Or the key is that of a `record_count` that is partly recorded.
         """
-        outcome = await self._backend.resolve(text_id(key), timeout)
-        if isinstance(outcome, Receipt):
-            await check_not_split(self._backend, text_id(key), outcome, timeout)
-        return outcome
+        return await self._backend.resolve(text_id(key), timeout)
 
     def watch(
         self,

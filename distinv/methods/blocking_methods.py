@@ -2004,7 +2004,7 @@ class BlockingInventory:
 
         Raises:
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
-                the key in flight. Or the key is that of a `record_count` that was sent in parts.
+                the key in flight. Or the key is that of a `record_count` that is partly recorded.
         """
         return run_now(AsyncInventory.resolve(cast(AsyncInventory, self), key, timeout=timeout))
 

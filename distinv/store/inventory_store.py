@@ -15,6 +15,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
+from distinv.api.count_sheets import resolve_parts
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
@@ -260,6 +261,7 @@ class StoreBackend(Backend):
                 self._append(CloseSession(found.session))
                 self.machine.flush()
                 found = prepared.value(self.machine.query(prepared.encode()))
+        found = await resolve_parts(self, found, self.query)
         return found.conclude()
 
     # --- Internals ----------------------------------------------------------------------------

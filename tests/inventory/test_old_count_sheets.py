@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+from functools import partial
 from itertools import count
 
+import anyio
 import pytest
 from test_import_count_rule import SKUS, Shop, at
 
@@ -17,9 +20,13 @@ from distinv import (
     Unavailable,
     UnknownItem,
     calls,
+    new_key,
 )
 from distinv.api import count_sheets
+from distinv.credentials import make_claims
 from distinv.inventory.apply import timeline
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.wire.keyring import make_credential
 
 SHEET = dict.fromkeys(SKUS, 25)
 
@@ -83,6 +90,9 @@ def test_repetition_finishes_an_interrupted_sheet(shop, monkeypatch, add, key, n
     for _ in range(2):
         assert len(record(shop, add=add, idempotency_key=key)) == 8
         assert counted(shop) == SHEET
+    if key:
+        receipt = shop.resolve(key)
+        assert (receipt.idempotency_key, receipt.seq) == (key, shop.get_count(1).version)
 
 
 @pytest.mark.parametrize("number", [2, 4, 7])
@@ -127,3 +137,50 @@ def test_rejected_part_says_which_lines_are_recorded(shop):
     with pytest.raises(OutcomeUnknown, match=r"first 3 SKUs .* up to 'C'.* Too much"):
         record(shop)
     assert list(counted(shop)) == ["A", "B", "C"]
+
+
+def test_resolving_another_command_reads_no_history(shop, monkeypatch):
+    shop.put_item("MUG", idempotency_key="k")
+    monkeypatch.delattr(count_sheets.query_builders, "command_at")
+    assert shop.resolve("k").replayed
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.mark.anyio
+async def test_sheets_on_a_cluster_with_and_without_the_right_to_read(monkeypatch):
+    key = new_key()
+    credential = make_credential(key, make_claims("scanner", ["count"]))
+    async with (
+        MemoryCluster(3, key=key) as cluster,
+        cluster.client() as client,
+        cluster.client("scanner", key=credential) as scanner,
+    ):
+        await client.execute([calls.put_item(sku) for sku in SKUS])
+        delivery = await client.receive(dict.fromkeys(SKUS, 30))
+        await anyio.sleep(2)  # The clock is virtual.
+        for sku in SKUS * 10:
+            await client.ship({sku: 1})
+        await client.open_count()
+        await scanner.record_count(1, {"A": 20}, idempotency_key="scan")
+        assert (await scanner.resolve("scan")).replayed
+        await client.remove_from_count(1, ["A"])
+
+        monkeypatch.setattr(timeline, "BUDGET", 400)
+        counted_at = delivery.at + timedelta(seconds=1)
+        options = {"add": True, "occurred_at": counted_at, "idempotency_key": "k"}
+        with pytest.raises(Rejected, match="right 'read'"):
+            await scanner.record_count(1, SHEET, **options)
+        assert await scanner.resolve("k") is None
+
+        send = partial(client.record_count, 1, SHEET, **options)
+        before_command(client, monkeypatch, 6, fail)
+        with pytest.raises(OutcomeUnknown, match="partly recorded"):
+            await send()
+        with pytest.raises(OutcomeUnknown, match="not complete"):
+            await client.resolve("k")
+        assert [line.variance for line in await send()] == [-5] * 8
+        assert (await client.resolve("k")).seq == (await client.get_count(1)).version
