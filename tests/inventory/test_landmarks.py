@@ -9,7 +9,7 @@ from support.sweeps import sweep
 
 from distinv import calls
 from distinv.config import SECOND, Limits
-from distinv.inventory.apply import count_search, timeline
+from distinv.inventory.apply import count_search, landmarks, timeline
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rejections import Reason
@@ -119,6 +119,65 @@ def test_skip_is_discarded_if_protocol_3_had_forgotten_the_count_that_contains_a
     assert shop.mugs() == 9
 
 
+@pytest.mark.parametrize("protocol", [4, 5])
+def test_discarded_skips_leave_the_whole_budget_to_the_full_walk(monkeypatch, protocol):
+    shop = History(4)
+    before_count = shop.moment()
+    mistake = shop.run(count(5))
+    for _ in range(40):
+        shop.run(receive(1, before_count))
+    shop.configure(protocol)
+    monkeypatch.setattr(count_search.Search, "are_skips_after", lambda *_: protocol == 4)
+    monkeypatch.setattr(timeline, "BUDGET", 750)  # This is just enough for one walk.
+    shop.run(reverse(mistake))
+    assert shop.mugs() == 50
+
+
+@pytest.fixture
+def scanned_seqs(monkeypatch):
+    """The seqs that scans have read, one in each step."""
+    seqs = []
+    has_landmark_kind = landmark_index._has_landmark_kind
+
+    def note_and_check(seq, body):
+        seqs.append(seq)
+        return has_landmark_kind(seq, body)
+
+    monkeypatch.setattr(landmark_index, "_has_landmark_kind", note_and_check)
+    monkeypatch.setattr(landmark_index, "SCANNED_ROWS", 1)
+    monkeypatch.setattr(landmarks, "SCANNED_ROWS", 1)
+    return seqs
+
+
+@pytest.mark.parametrize("protocol", [3, 4])
+@pytest.mark.parametrize(("limit", "scanned"), [(1_000, 91), (20, 20)])
+def test_scan_ends_at_the_count_or_its_limit(monkeypatch, scanned_seqs, protocol, limit, scanned):
+    monkeypatch.setattr(landmarks, "UNINDEXED_MAX", limit)
+    shop = History(protocol)
+    trade(shop)
+    mistake = shop.run(count(5))
+    trade(shop)
+    shop.configure(5)
+    shop.run(reverse(mistake))
+    assert (shop.mugs(), len(scanned_seqs)) == (10, scanned)
+
+
+@pytest.mark.parametrize("limit", [90, 91])
+def test_restarts_do_not_move_the_limit_of_the_scan(tmp_path, monkeypatch, small_budget, limit):
+    monkeypatch.setattr(landmarks, "UNINDEXED_MAX", limit)
+    shop = History(4, tmp_path / "store")
+    mistake = shop.run(count(5))
+    trade(shop)
+    shop.configure(5)
+    for _ in range(2):
+        restart(shop)
+        shop.run(sell(1))
+    with closing(shop.machine), closing(StateMachine()) as replica:
+        assert isinstance(shop.attempt(reverse(mistake)), Accepted) == (limit == 91)
+        shop.replay(replica)
+        assert replica.state_digest() == shop.machine.state_digest()
+
+
 class RandomHistory(History):
     """Counts, movements and reversals at two levels, often back-dated or at the same instant."""
 
@@ -167,6 +226,7 @@ class RandomHistory(History):
 @pytest.mark.parametrize("seed", sweep(range(12), default=3))
 def test_skips_give_the_results_of_the_full_walk_on_every_replica(seed, monkeypatch):
     monkeypatch.setattr(landmark_index, "SCANNED_ROWS", 3)
+    monkeypatch.setattr(landmarks, "UNINDEXED_MAX", 20 if seed % 3 == 2 else 1_000)
     shop = RandomHistory(seed, protocol=3)
     for protocol in (3, 4, 5):
         shop.configure(protocol)

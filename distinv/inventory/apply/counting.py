@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from distinv.inventory.apply.count_search import Search, movements_after
 from distinv.inventory.apply.stocktake_rows import expecting_more, revise_open_lines
-from distinv.inventory.apply.timeline import Booking, Count, Event
+from distinv.inventory.apply.timeline import Booking, Count, Event, Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import has_kept_unit
 from distinv.inventory.protocol.commands import Metadata
@@ -58,10 +58,13 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     Go back through the level's history to a base figure, and add the movements that it lacks.
     """
     last_before = transaction.tables.last_counts.get(cell.key)
+    timeline = Timeline.of(transaction)
+    budget_before = timeline.budget_left
     may_skip = transaction.protocol >= Since.LANDMARKS
     search = Search(transaction, cell, last_before, may_skip=may_skip)
     base = search.run(new)
     if not search.are_skips_after(base.latest):
+        timeline.refund(budget_before - timeline.budget_left)
         search = Search(transaction, cell, last_before, may_skip=False)
         base = search.run(new)
     sku = cell.item.sku

@@ -10,6 +10,9 @@ finds it depends on its indexes and caches, so that work is never charged to the
 There are two ways. Following the level's chain is cheap for a few slow sellers, and reading all
 candidates at its location is cheap for a whole shop. They take turns, so that the work is about
 twice that of the cheaper one at most.
+
+The commands from before protocol 5 have no index, so only the newest of them are searched. All
+servers upgrade at the same seq, and therefore agree on where the search ends.
 """
 
 from __future__ import annotations
@@ -31,10 +34,14 @@ from distinv.inventory.protocol.history import (
 )
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.landmark_index import LANDMARK_KINDS, SCANNED_ROWS
+from distinv.inventory.state.numbering import count_back
 from distinv.inventory.state.tables import Tables
 
+UNINDEXED_MAX = 500_000
+"""Number of commands before protocol 5 that are searched. Scanning them takes a few seconds."""
 _RECORD_WORK = 100
 """The work of fetching a record, in decoded lines."""
+_SCANNED_ROW_WORK = 3
 
 
 class _Listing(NamedTuple):
@@ -51,8 +58,10 @@ class Landmarks:
     def __init__(self, tables: Tables, read: Callable[[int], Record | None]) -> None:
         self._ledger = tables.ledger
         self._read_record = read
-        self._missing_to = max(tables.ledger.horizon.seq, tables.database.state.salvage.seq)
-        """The commands up to this seq may be archived or lost."""
+        state = tables.database.state
+        too_old_to = count_back(state.skips, tables.ledger.landmarks_after, UNINDEXED_MAX)
+        self._unknown_to = max(tables.ledger.horizon.seq, state.salvage.seq, too_old_to)
+        """The commands up to this seq may be archived, lost or too old to search."""
         self._listings: dict[str, _Listing] = {}
         self._is_ordinary: dict[int, bool] = {}
         self._work = 0
@@ -62,14 +71,14 @@ class Landmarks:
     def newest(self, key: LevelKey, seq: int) -> int | None:
         """Return a level's newest landmark up to `seq`, which must be in its chain.
 
-        Return 0 if there is none, and None if it may be archived or lost.
+        Return 0 if there is none, and None if it may be archived, lost or too old.
         """
         sku, location = key
         if location not in self._listings:
-            candidates = self._ledger.landmark_candidates(location, self._missing_to + 1)
+            candidates = self._ledger.landmark_candidates(location, self._unknown_to + 1)
             self._listings[location] = _Listing(candidates, {})
         listed = self._listings[location].seqs.setdefault(sku, [])
-        while seq > self._missing_to:
+        while seq > self._unknown_to:
             if listed and listed[-1] <= seq:
                 return listed[bisect_left(listed, -seq, key=neg)]
             if 2 * self._chain_work < self._work:
@@ -79,7 +88,7 @@ class Landmarks:
                 seq = previous
             elif not self._extend_listing(location):
                 break
-        return None if self._missing_to else 0
+        return None if self._unknown_to else 0
 
     def _extend_listing(self, location: str) -> bool:
         """Read a location's next candidate. Return False if there is none."""
@@ -89,7 +98,7 @@ class Landmarks:
         except StopIteration:
             return False
         if seq is None:
-            self._work += SCANNED_ROWS
+            self._work += SCANNED_ROWS * _SCANNED_ROW_WORK
         elif (record := self._read(seq)) is not None:
             for sku in self._marked_skus(record, location):
                 listing.seqs.setdefault(sku, []).append(seq)

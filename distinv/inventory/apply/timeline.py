@@ -4,8 +4,8 @@ The ledger is in the order of entry. A back-dated movement or count has its own 
 correction has the times of what it corrects. `counting` computes levels from these events.
 
 A command may read only a limited amount of history. The cost depends on the records alone, and not
-on how a server has stored or cached them, so all servers reject the same commands. A server sends
-no heartbeats meanwhile, so the budget must take well under `Timing.suspect_floor_us` to spend.
+on how a server has stored or cached them, so all servers reject the same commands. Other commands
+wait meanwhile, so the budget must take well under `Timing.suspect_floor_us` to spend.
 """
 
 from __future__ import annotations
@@ -228,7 +228,8 @@ class Timeline:
     def __init__(self, transaction: Transaction) -> None:
         self._transaction = transaction
         self._salvage = transaction.tables.database.state.salvage
-        self._budget_left = BUDGET
+        self.budget_left = BUDGET
+        self._refunds_left = BUDGET
         current = Record(transaction.seq, transaction.time_us, "", ())
         self._bookings = {current.seq: Booking(current)}
         self._row_cache: dict[int, Row] = {}
@@ -257,7 +258,7 @@ class Timeline:
         spare = transaction.optional_timeline
         if not isinstance(spare, cls):
             spare = cls(transaction)
-            spare._budget_left = BUDGET // 2
+            spare.budget_left = BUDGET // 2
             transaction.optional_timeline = spare
         regular = transaction.timeline
         transaction.timeline = spare
@@ -269,13 +270,23 @@ class Timeline:
     @property
     def is_exhausted(self) -> bool:
         """Whether the budget is spent, so that the command must read no more history."""
-        return self._budget_left < 0
+        return self.budget_left < 0
 
     def charge(self, cost: int) -> None:
         """Spend a part of the budget, and reject the command if it is exhausted."""
-        self._budget_left -= cost
-        if self._budget_left < 0:
+        self.budget_left -= cost
+        if self.budget_left < 0:
             raise OperationRejected(Reason.HISTORY_TOO_LONG)
+
+    def refund(self, cost: int) -> None:
+        """Give back the cost of a search whose skips were invalid, up to one budget in all.
+
+        Such a search costs no more than the full walk that replaces it. A command whose full walks
+        fit the budget is therefore never rejected for having tried to skip.
+        """
+        refund = min(cost, self._refunds_left)
+        self._refunds_left -= refund
+        self.budget_left += refund
 
     # --- reading commands ---------------------------------------------------------------------
 
