@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from history_kit import History
 from till_log import TillLog, kinds_in
 
 from distinv import calls
@@ -144,3 +145,12 @@ def test_signals_equal_those_of_protocol_4_whatever_is_cached(monkeypatch, seed)
     expected = random_log(seed, protocol=4).history()
     assert random_log(seed).history() == expected
     assert random_log(seed, levels_cached=8).history() == expected
+
+
+def test_back_in_stock_reports_the_total_although_one_location_settles_the_signal() -> None:
+    shop = History(5)
+    shop.run(calls.set_thresholds("CUP", reorder_point=1))
+    shop.run(calls.put_location("attic", sellable=True))  # This discards the cached sum.
+    seq = shop.run(calls.receive({"CUP": 5}), calls.receive({"CUP": 7}, location="back"))
+    signal = shop.record(seq).effects[-1]
+    assert signal.subject.available == 12
