@@ -1,4 +1,4 @@
-"""Stocktakes and reversals load their rows in bulk, with the same results as one at a time."""
+"""Large commands load their rows in bulk, with the same results as one at a time."""
 
 from contextlib import closing
 
@@ -30,6 +30,9 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         applied.append(run_after_restart(calls.apply_count(stocktake)))
     for seq in reversed(applied):
         run_after_restart(calls.reverse(seq))
+    for _ in range(2):
+        run_after_restart(calls.receive(dict.fromkeys(skus, 9)))
+        run_after_restart(calls.transfer(dict.fromkeys(skus, 1), source="main", destination="back"))
     with closing(shop.machine), closing(StateMachine()) as replica:
         assert shop.machine.problems() == []
         monkeypatch.setattr(tables, "BULK_ROWS", 1_000)

@@ -45,7 +45,7 @@ from distinv.inventory.state.cells import (
     LevelCell,
     LocationCell,
 )
-from distinv.inventory.state.tables import Shift, Tables
+from distinv.inventory.state.tables import MANY_LINES, Shift, Tables
 from distinv.model import MAIN
 from distinv.wire.versions import Since
 
@@ -146,6 +146,8 @@ def _count(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> N
 def _transfer(transaction: Transaction, operation: Transfer) -> None:
     tables = transaction.tables
     sources = tables.summed(operation.lines, operation.source)
+    if len(sources) >= MANY_LINES:
+        tables.preload([cell.item.sku for cell, _ in sources], operation.destination)
     shifts: list[Shift] = []
     for cell, quantity in sources:
         target = tables.level(cell.item.sku, operation.destination)

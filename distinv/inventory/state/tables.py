@@ -35,6 +35,8 @@ _SELECT_BOTH = "SELECT * FROM items i, levels l WHERE i.sku = ? AND l.sku = i.sk
 _ITEM_COLUMNS = 9
 FEW_LOCATIONS = 4
 """Up to this many locations, trying each is cheaper than finding out which ones have an item."""
+MANY_LINES = 64
+"""From this many lines on, a movement preloads its levels. Ordinary orders have fewer."""
 _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush. Freeing all of them at once would stall the event
 loop.
@@ -199,12 +201,17 @@ class Tables:
         """
         sums: dict[LevelCell, int] = {}
         levels = self._levels
+        is_preloaded = False
         for line in lines:
             location = line.location or default_location
             try:
                 cell = levels[location][line.sku]
             except KeyError:
                 cell = None
+                if not is_preloaded and len(lines) >= MANY_LINES:
+                    skus = [each.sku for each in lines if each.location == line.location]
+                    self.preload(skus, location)
+                    is_preloaded = True
             if cell is None or not (cell.item.live and cell.location.live):
                 cell = self.level(line.sku, location)
             sums[cell] = sums[cell] + line.quantity if cell in sums else line.quantity
