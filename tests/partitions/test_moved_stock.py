@@ -7,12 +7,13 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from partitioned_shop import SKUS, UNSOLD, A, B, client_of, memory_clusters, stock, stocked
 
 from distinv import InvalidSku, InventoryStore, PartitionedClient
-from distinv.inventory.protocol.ownership import LAYOUT_SKU
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
@@ -62,7 +63,9 @@ async def test_exports_of_single_partitions_can_be_merged(tmp_path: Path, format
 
 
 @asynccontextmanager
-async def moved(folder: Path, format: str = "csv") -> AsyncIterator[PartitionedClient]:
+async def moved(
+    folder: Path, format: str = "csv", **options: Any
+) -> AsyncIterator[PartitionedClient]:
     """Yield partitions that were filled as the manual says, with ten units of each SKU."""
     async with memory_clusters() as clusters, client_of(clusters) as shop:
         with InventoryStore(":memory:") as old:
@@ -71,7 +74,7 @@ async def moved(folder: Path, format: str = "csv") -> AsyncIterator[PartitionedC
             old.receive(dict.fromkeys(SKUS, 10))
             for what, kind in (("items", "items"), ("levels", "set")):
                 path = folder / f"{what}.{format}"
-                old.export(path, what=what, format=format)
+                old.export(path, what=what, format=format, **options)
                 await shop.import_file(path, kind=kind)
         yield shop
 
@@ -113,10 +116,53 @@ async def test_orders_dated_after_the_move_need_no_answer(tmp_path: Path, column
         assert await shop.available(A) == 9
 
 
-async def test_new_shop_that_begins_with_a_stock_list_is_not_asked(tmp_path: Path) -> None:
-    path = tmp_path / "stock.csv"
-    path.write_text(f"sku,on_hand\n{A},10\n{B},10\n")
+async def test_one_answer_does_not_cover_later_random_ids(tmp_path: Path) -> None:
+    async with moved(tmp_path, for_excel=True) as shop:
+        assert not await asks(shop, tmp_path, "7f3a9c1e", archived_orders="new")
+        assert not await asks(shop, tmp_path, "7f3a9c1e")
+        assert await asks(shop, tmp_path, "9b2d4e6a")
+        assert await shop.available(A) == 9
+
+
+@pytest.mark.parametrize("imports_items", [False, True])
+async def test_new_shop_is_not_asked(tmp_path: Path, imports_items: bool) -> None:
+    path = tmp_path / "list.csv"
     async with memory_clusters() as clusters, client_of(clusters) as shop:
+        if imports_items:
+            path.write_text(f"sku,name\n{A},Mug\n{B},Tea\n")
+            await shop.import_file(path, kind="items")
+        path.write_text(f"sku,on_hand\n{A},10\n{B},10\n")
         await shop.import_file(path, kind="set")
+        await shop.export(path, what="items")
+        await shop.import_file(path, kind="items")  # Editing its own catalog is no move.
         assert not await asks(shop, tmp_path, "1")
         assert await shop.available(A) == 9
+
+
+async def test_record_of_an_older_client_applies_once_it_is_confirmed(tmp_path: Path) -> None:
+    path = tmp_path / "stock.csv"
+    path.write_text("sku,on_hand\n" + "".join(f"{sku},1\n" for sku in SKUS))
+    async with stocked() as (shop, clusters):
+        first = shop.partition(A)
+        await first.put_item(LAYOUT_SKU, scale=UNCONFIRMED)
+        assert (await first.import_file(path, kind="set", create=True)).errors
+        await first.put_item(B)  # Now it looks like a former partition.
+        assert not (await first.import_file(path, kind="set", create=True, dry_run=True)).errors
+        await first.delete_item(B)
+        async with client_of(clusters) as upgraded:
+            await upgraded.available(A)
+            await upgraded.put_item(A)
+        with pytest.raises(InvalidSku):
+            await first.put_item(B)
+
+
+async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("distinv.files.booking.batches.suspend_ownership", AsyncMock())
+    path = tmp_path / "items.csv"
+    async with stocked() as (shop, _):
+        with InventoryStore(":memory:") as merged:
+            for partition in shop.partitions:
+                await partition.export(path, what="items")
+                for import_id in (None, f"again-{id(partition)}"):
+                    assert not merged.import_file(path, kind="items", import_id=import_id).errors
+            assert [item.sku for item in merged.list_items(prefix="SKU")] == SKUS

@@ -24,7 +24,7 @@ from distinv.files.reading.cell_formats import clean, describe_damage, folded, i
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.ownership import LAYOUT_SKU, other_owner
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED, other_owner
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Answer, Location, Question
 
@@ -90,7 +90,8 @@ class Names:
         has_only_skus = self._table.is_export or has_barcode_column
         lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
         self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
-        await scan_items(backend, self._note_similar, self._note_partition, lookup.note)
+        await self._find_partition(backend)
+        await scan_items(backend, self._note_similar, self._note_foreign, lookup.note)
         self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
 
     def _note_known(self, items: Iterable[ItemRow]) -> None:
@@ -118,11 +119,21 @@ class Names:
                 if self.is_new(garbled):
                     self._similar[folded(garbled)] = item.sku
 
-    def _note_partition(self, items: Iterable[ItemRow]) -> None:
-        """Find the layout record. If the file has one too, only the servers know what applies."""
-        for item in items:
-            if item.sku == LAYOUT_SKU and LAYOUT_SKU not in self.items:
-                self._partition = item
+    async def _find_partition(self, backend: Backend) -> None:
+        """Read the layout record. If the file has one too, only the servers know what applies."""
+        if backend.is_partitioned or not self.creates or LAYOUT_SKU in self.items:
+            return
+        items, _ = await backend.query(query_builders.item_rows(LAYOUT_SKU, None, 1))
+        if items and items[0].sku == LAYOUT_SKU:
+            self._partition = items[0]
+
+    def _note_foreign(self, items: Iterable[ItemRow]) -> None:
+        """Disregard an unconfirmed record if foreign items suggest that it is only left over."""
+        record = self._partition
+        if record is None or record.scale != UNCONFIRMED:
+            return
+        if any(other_owner(item.sku, record) for item in items):
+            self._partition = None
 
     def existing_skus(self) -> dict[str, str]:
         """Return the SKU that each new code certainly stands for, so that it can be replaced.
@@ -180,7 +191,7 @@ class Names:
     def _foreign_items(self) -> Problems:
         """Return the new SKUs of other partitions, so that no import fails halfway."""
         problems: Problems = {}
-        if self._partition is None or not self.creates:
+        if self._partition is None:
             return problems
         for sku in self.new:
             if owner := other_owner(sku, self._partition):

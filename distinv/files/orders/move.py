@@ -1,7 +1,7 @@
 """Tell which orders may have been booked before the stock was moved into partitions.
 
-The move leaves the ledger behind. It is recognized by its steps, an `items` import and then a `set`
-import as the first booking, so it does not matter which release or file format was used.
+The move leaves the ledger behind. It is recognized by its steps: an import of exported items, and
+then a `set` import as the first booking.
 
 An order is new if it is dated after the move. Where no date decides, it is new if its number is
 above all those of an earlier import, whose orders were new by their dates or by the user's answer.
@@ -17,19 +17,18 @@ from typing import NamedTuple
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.files.booking.marks import PastCommand, looks_marked
+from distinv.files.booking.marks import looks_marked
+from distinv.files.booking.moved_items import was_moved
 from distinv.files.booking.senders import Senders
 from distinv.files.orders.order import Order
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
-from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS, Kind
+from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.model import LedgerEntry
 
 _NUMBER = re.compile(r"[0-9]{1,100}")
 _SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
-_HISTORY_ROWS = 20
-"""Number of commands to read at a time. The import of items is among the first, and is large."""
 _PAGES_MAX = 100
 """Maximum number of ledger pages to search for earlier imports. Beyond that, the import asks."""
 
@@ -42,7 +41,7 @@ class _Serial(NamedTuple):
 
     @classmethod
     def of(cls, reference: str) -> _Serial:
-        """Split a reference such as `WEB-17` or `2026/17`. Random ids all share one position."""
+        """Split a reference such as `WEB-17` or `2026/17`. Any other has no position."""
         numbers = _NUMBER.findall(reference)
         if not 1 <= len(numbers) <= 2:
             return cls("", ())
@@ -62,18 +61,9 @@ class Move:
         """Return the move that booked the ledger's first entry, or None if there was no move."""
         if first.kind != "set_on_hand" or not looks_marked(first.note or ""):
             return None
-        partition = backend.cluster_of(first.sku)
-        seq = 0
-        offset = 0
-        while seq < first.seq:
-            history = await partition.query(query_builders.history((seq, offset), _HISTORY_ROWS))
-            commands = (PastCommand.of(row) for row in history.rows if row.seq < first.seq)
-            if history.archived_to or history.lost or any(map(_imports_items, commands)):
-                return cls(time_us_of(first.at))
-            if not history.rows:
-                break
-            seq, offset = history.end
-        return None
+        if not await was_moved(backend):
+            return None
+        return cls(time_us_of(first.at))
 
     def precedes(self, order: Order) -> bool:
         """Return whether an order is known to be later than the move."""
@@ -95,7 +85,7 @@ class Move:
 
     async def load_numbers(self, backend: Backend, references: Iterable[str]) -> None:
         """Read the ledger backwards, until earlier imports show that these references are new."""
-        doubtful = [_Serial.of(reference) for reference in references]
+        doubtful = [serial for serial in map(_Serial.of, references) if serial.position]
         senders = Senders(backend)
         listing = partial(query_builders.ledger, newest_first=True, limit=paging.PAGE_ROWS)
         cursor = None
@@ -125,6 +115,8 @@ class Move:
         highest[import_id] = max(highest.get(import_id, ()), serial.position)
 
     def _is_numbered_later(self, serial: _Serial) -> bool:
+        if not serial.position:
+            return False
         by_import = self._highest.get(serial.series, {})
         return any(serial.position >= highest for highest in by_import.values())
 
@@ -138,11 +130,3 @@ class Move:
             if written := read_time(date, month_first=month_first):
                 verdicts.update(time_us > self.time_us for time_us in written.period())
         return verdicts.pop() if len(verdicts) == 1 else None
-
-
-def _imports_items(command: PastCommand) -> bool:
-    """Return whether an `items` import has sent a command. A stock list's items have no mark."""
-    return any(
-        effect.kind == Kind.PUT_ITEM and looks_marked(effect.about.note)
-        for effect in command.effects
-    )

@@ -37,7 +37,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
-from distinv.inventory.protocol.ownership import other_owner
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED, other_owner
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -180,7 +180,10 @@ def _put_item(transaction: Transaction, operation: PutItem | PutItemWithBarcodes
         if operation.unit not in (None, cell.unit) or operation.scale not in (None, cell.scale):
             threshold = _change_unit(transaction, cell, operation)
         transaction.add_undo(_restore_item, tables, cell, cell.row())
+    is_copy = cell.sku == LAYOUT_SKU and _is_copied_record(transaction, cell, operation)
     _fill_item(cell, operation, transaction.seq)
+    if is_copy:
+        cell.discontinued = True
     tables.change_item(cell)
     transaction.items.append(cell)
     transaction.record(operation.kind, operation.about, subject=threshold, item=cell.row())
@@ -190,12 +193,24 @@ applies(PutItem)(_put_item)
 applies(PutItemWithBarcodes)(_put_item)
 
 
+def _is_copied_record(
+    transaction: Transaction, record: ItemCell, operation: PutItem | PutItemWithBarcodes
+) -> bool:
+    """Return whether an import brings another cluster's layout record, which must not apply here.
+
+    An import writes a note, unlike the client that sets up partitions.
+    """
+    if transaction.protocol < Since.OWNED_ITEMS or not operation.about.note:
+        return False
+    return operation.name not in (None, record.name)
+
+
 def _check_ownership(transaction: Transaction, sku: str) -> None:
     """Reject a new item that belongs to another partition, where its stock is kept and sold."""
     if transaction.protocol < Since.OWNED_ITEMS:
         return
     record = transaction.tables.layout_record()
-    if record is None:
+    if record is None or record.scale == UNCONFIRMED:
         return
     owner = other_owner(sku, record.row())
     if owner is not None:

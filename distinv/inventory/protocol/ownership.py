@@ -13,6 +13,15 @@ from distinv.inventory.protocol.outcomes import ItemRow
 
 LAYOUT_SKU = "distinv:partition"
 """SKU of the item that holds a partition's layout record."""
+
+# The record's state is kept in its `scale`, which older clients neither check nor set.
+UNCONFIRMED = 0
+"""A release up to 0.4 wrote the record, so it may be left over in what is now a single cluster."""
+CONFIRMED = 1
+"""A later client has used the cluster as a partition."""
+MOVED = 2
+"""Like `CONFIRMED`, and the inventory began with the exported items of another."""
+
 _TITLE = re.compile(r"partition (?P<number>[1-9][0-9]?) of (?P<count>[1-9][0-9]?)")
 
 
@@ -32,7 +41,7 @@ def other_owner(sku: str, record: ItemRow) -> int | None:
     A discontinued record restricts nothing. It marks a copy of a partition, or a former one.
     """
     title = _TITLE.fullmatch(record.name)
-    if title is None or record.discontinued:
+    if title is None or record.discontinued or sku == LAYOUT_SKU:
         return None
     owner = owner_of(sku, int(title["count"]))
     return None if owner == int(title["number"]) else owner
