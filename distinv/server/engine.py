@@ -418,7 +418,7 @@ class Engine:
 
     @property
     def has_output(self) -> bool:
-        """Whether `end_turn` has anything to send or write apart from link maintenance."""
+        """Whether `end_turn` has anything to send, write or start apart from link maintenance."""
         if self._had_effects or self.node.durability.records:
             return True
         client_handler = self.client_handler
@@ -427,7 +427,7 @@ class Engine:
         role = self.node.role
         if isinstance(role, Leader) and role.queued:
             return True
-        if self._admin.outbox:
+        if self._admin.outbox or client_handler.jobs.waiting:
             return True
         return self.maintenance.has_work
 

@@ -23,6 +23,16 @@ def test_progress_is_reported_only_to_clients_that_understand_it(message, protoc
     assert reasons(sent) == expected
 
 
+def test_deferred_query_does_not_wait_for_the_next_heartbeat():
+    """After applying the entry that a read needs, a driver calls `end_turn` only for output."""
+    server, _ = asked_by_the_till(StatusRequest(1, False))
+    engine = server.engine
+    engine.end_turn(20_000)
+    assert not engine.has_output
+    engine.client_handler.reads.on_query(9, DIGEST)
+    assert engine.has_output
+
+
 def test_result_of_a_job_that_began_during_a_repair_is_not_sent():
     server, sent = asked_by_the_till(DIGEST)
     reads = server.engine.client_handler.reads
