@@ -70,3 +70,15 @@ def test_leader_ignores_clock_readings_that_waited_during_its_turn(runs_timers_f
     cluster[2].skew_us = 8_000 * MS  # Two small steps are not held back as a jump.
     cluster.run(200)
     assert list(node.clocks.differing(node.sets)) == [2]
+
+
+def test_leader_keeps_clock_readings_after_a_short_pause() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster[2].skew_us = 4_000 * MS
+    cluster.run(200)
+    cluster.now += 1_000 * MS
+    (waiting,) = cluster[2].node.signs_of_life(cluster.now + 4_000 * MS)
+    leader.step(TimeReached())
+    leader.step(Received(cluster[2].id, waiting.message))
+    assert list(leader.node.clocks.differing(leader.node.sets)) == [2]
