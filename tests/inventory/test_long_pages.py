@@ -8,7 +8,7 @@ from till_log import TillLog
 from distinv import Line, StoreDamaged, calls
 from distinv.api import query_builders as queries
 from distinv.errors import StorageError, UnknownLocation
-from distinv.inventory.database import frozen
+from distinv.inventory.database import connection, frozen
 from distinv.inventory.database.check import quick_problems
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.state import digest, listing
@@ -75,9 +75,45 @@ def test_deferred_page_starts_over_after_a_command_before_its_job(log, query):
     assert query.value(read()) == log.read(query)
 
 
+@pytest.mark.parametrize("protocol", [1, 2, 3, 4])
+def test_deferred_page_reads_the_schema_of_an_older_protocol(tmp_path, monkeypatch, protocol):
+    monkeypatch.setattr(listing, "STEP_ROWS", 2)
+    with TillLog(tmp_path / "store", protocol=protocol) as log:
+        stock(log, 3)
+        query = LONG["location"]
+        expected = log.read(query)
+        read = deferred(log, query)
+        log.configure()  # The upgrade happens between the steps.
+        log.run(calls.receive({SKUS[-1]: 1}, location="bin-1"))
+        log.machine.flush()
+        assert query.value(read()) == expected
+        assert query.value(deferred(log, query)()) == log.read(query)
+
+
 def test_short_page_is_not_deferred(log):
     query = queries.list_levels(limit=2).encode()
     assert log.machine.query(query, may_defer=True) == log.machine.query(query)
+
+
+def test_overlapping_pages_do_not_hold_back_checkpoints_forever(log, monkeypatch):
+    monkeypatch.setattr(connection, "_WAL_BYTES_WITH_READERS", 600_000)
+    running = [deferred(log, LONG["levels"])]
+    for _ in range(50):
+        running.append(deferred(log, LONG["levels"]))
+        finish_oldest = running.pop(0)
+        finish_oldest()
+        log.run(calls.receive({SKUS[0]: 1}))
+    checkpoint = log.machine.checkpointer()
+    assert checkpoint() == log.machine.position
+
+
+def test_deferred_page_stops_pausing_once_the_wal_is_too_large(log, monkeypatch):
+    query = LONG["levels"]
+    read = deferred(log, query)
+    next(read.steps)
+    monkeypatch.setattr(connection, "_WAL_BYTES_WITH_READERS", 0)
+    assert list(read.steps) == []
+    assert query.value(read()) == log.read(query)
 
 
 def test_deferred_page_reports_a_location_that_was_deleted_meanwhile(log):

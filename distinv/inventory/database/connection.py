@@ -14,8 +14,12 @@ from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.copying import copy_in_use
 from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
 from distinv.inventory.database.file import StoreFile
-from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database
+from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, WAL_PAGES_MAX, open_database
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
+
+_WAL_FRAME_BYTES = 4_096 + 24
+_WAL_BYTES_WITH_READERS = WAL_PAGES_MAX * _WAL_FRAME_BYTES
+"""From this size on, every commit checkpoints, so the log shrinks as soon as its readers end."""
 
 
 class StoreConnection:
@@ -94,18 +98,26 @@ class StoreConnection:
         written = self.database.total_changes - self._changes_checkpointed
         return self.file is not None and written >= rows
 
+    def admits_reader(self) -> bool:
+        """Return whether a page may be read on a second connection.
+
+        Readers that overlap keep every checkpoint from completing. Without a limit, the write-ahead
+        log and the server's journal would grow for as long as clients keep reading.
+        """
+        return self.file is not None and not self._wal_exceeds(_WAL_BYTES_WITH_READERS)
+
     def shrink_wal(self) -> bool:
         """Try to shrink a grown write-ahead log. Return False if that needs a checkpoint first."""
-        if self._has_grown_wal():
+        if self._wal_exceeds(WAL_KEPT_BYTES):
             # SQLite shrinks the log in the first commit after a checkpoint, so write something.
             with self.guard():
                 (version,) = self.database.execute("PRAGMA user_version").fetchone()
                 self.database.execute(f"PRAGMA user_version = {version}")
-        return not self._has_grown_wal()
+        return not self._wal_exceeds(WAL_KEPT_BYTES)
 
-    def _has_grown_wal(self) -> bool:
+    def _wal_exceeds(self, size_bytes: int) -> bool:
         with suppress(OSError):
-            return bool(self.file) and Path(f"{self._path}-wal").stat().st_size > WAL_KEPT_BYTES
+            return bool(self.file) and Path(f"{self._path}-wal").stat().st_size > size_bytes
         return False
 
     def checkpointer(self, position: Position) -> Callable[[], Position]:
