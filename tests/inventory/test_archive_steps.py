@@ -189,3 +189,13 @@ def test_history_stays_after_a_rejected_archive():
     assert shop.rejection(shop.archiving(shop.delivery), IMPOSSIBLE) == Reason.TOO_FEW
     assert shop.machine.due_us is None
     shop.run(calls.reverse(shop.delivery))
+
+
+def test_larger_command_does_not_rewrite_the_stage_more_often():
+    counts = []
+    for size in 20, 200:
+        shop = History(5)
+        skus = shop.put_items(size)
+        last = shop.run(calls.receive(dict.fromkeys(skus, 1)))
+        counts.append(len(archive_and_remove(shop, last, step_lines=2)))
+    assert counts[0] == counts[1]

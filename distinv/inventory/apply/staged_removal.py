@@ -15,6 +15,9 @@ from distinv.inventory.database.replay import StoredReplay
 from distinv.inventory.protocol.history import Effect, Kind, Record, changes_counts
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, ThresholdRow
 
+_STEPS_MAX = 4
+"""Each step reads and writes the whole stage. With this many, the replay is the longest anyway."""
+
 
 def steps_for(record: Record, replay: StoredReplay, step_lines: int) -> int:
     """Return the number of steps that reading a record's balances takes. Writing takes as many."""
@@ -22,7 +25,7 @@ def steps_for(record: Record, replay: StoredReplay, step_lines: int) -> int:
     for effect in record.effects:
         if effect.kind != Kind.KEY:  # Servers that were upgraded from schema 2 disagree about keys.
             lines += max(1, len(effect.lines)) + len(_counted_levels(effect, replay))
-    return (lines + step_lines - 1) // step_lines
+    return min((lines + step_lines - 1) // step_lines, _STEPS_MAX)
 
 
 def open_stage(record: Record, replay: StoredReplay, *, reads: int, writes: int) -> None:
