@@ -145,8 +145,8 @@ async def _check_unmoved(
     count = await visit.client.get_count(number)
     if not is_total and _line_of(count, sku):
         return  # The line already has the time of its first scan.
-    moved = await visit.client.ledger(sku=sku, location=count.location, since=scanned, limit=1)
-    if moved.items:
+    moved = visit.client.iter_ledger(sku=sku, location=count.location, since=scanned)
+    if await anext(moved, None) is not None:
         raise FormError(_("The stock has changed since the count. Enter a new total."))
 
 

@@ -144,8 +144,8 @@ class QueuedCount:
         if total.counted:
             return True
         client = self._visit.client
-        moved = await client.ledger(sku=self._sku, location=location, since=self._earliest, limit=1)
-        return bool(moved.items)
+        moved = client.iter_ledger(sku=self._sku, location=location, since=self._earliest)
+        return await anext(moved, None) is not None
 
     def _counted_again(self) -> str:
         _ = self._visit.language
