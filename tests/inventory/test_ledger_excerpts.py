@@ -132,3 +132,21 @@ def test_cache_evicts_the_least_recently_used_values_to_stay_within_its_size():
     cache.get("a")
     cache.put("c", "c", 10_000)
     assert list(map(cache.get, "abc")) == ["a", None, "c"]
+
+
+def test_first_page_of_past_levels_is_as_full_as_in_0_4_0():
+    with InventoryStore(limits=Limits(page_scan_rows=4_000)) as store:
+        units = dict.fromkeys(catalog(store, 140), 1)
+        seq = store.receive(units).seq
+        store.receive(units)
+        assert len(store.list_levels(at=seq, limit=1_000)) == 140
+
+
+@pytest.mark.parametrize("options", [{}, {"after": 1}, {"newest_first": True}])
+@pytest.mark.parametrize(("sales", "expected"), [(60, 60), (150, 80)])
+def test_page_of_an_item_is_as_full_as_in_0_4_0(options, sales, expected):
+    with InventoryStore(limits=Limits(page_scan_rows=200)) as store:
+        catalog(store, 2)
+        for _ in range(sales):
+            store.receive({"S0": 1})
+        assert len(store.ledger(sku="S0", limit=1_000, **options)) >= expected

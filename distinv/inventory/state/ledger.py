@@ -13,7 +13,7 @@ from distinv.inventory.protocol.history import Record, ledger_rows
 from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow, LedgerUntilQuery
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_of_item import Entries, ItemHistory
+from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
 from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import Skip
 from distinv.inventory.state.tables import Tables
@@ -21,8 +21,6 @@ from distinv.inventory.state.tables import Tables
 _LAST_LINE = 1 << 40
 _WHOLE_RECORD = 1 << 32
 """A cursor with at least this line number follows all lines of its record."""
-_BLOCK_LINES = 6
-"""Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
 
 
 def ledger_page(
@@ -66,7 +64,7 @@ def _fill_from_records(
     blocks_read = reader.blocks_read
     for record in records:
         if record.seq != page.begun:
-            scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * _BLOCK_LINES
+            scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
         blocks_read = reader.blocks_read
         if page.add(list(enumerate(ledger_rows(record)))):
             break

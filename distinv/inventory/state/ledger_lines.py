@@ -59,6 +59,8 @@ class Excerpt(msgspec.Struct, gc=False):
     seq: int
     time_us: int
     actor: str
+    row_lines: int
+    """Number of lines in the whole command."""
     lines: list[SkuLine]
     metadata: dict[int, bytes]
     """The encoded metadata of these lines, by effect."""
@@ -87,6 +89,7 @@ class _LineStart(msgspec.Struct, array_like=True, gc=False):
 class _Section(msgspec.Struct, gc=False):
     time_us: int
     actor: str
+    row_lines: int
     starts: list[str]
     """The SKUs at which the second and later groups start."""
     groups: list[bytes]
@@ -95,7 +98,7 @@ class _Section(msgspec.Struct, gc=False):
     def excerpt(self, seq: int, sku: str) -> Excerpt:
         group = _decode_group(self.groups[bisect_right(self.starts, sku)])
         lines = [found for found in group if found.line.sku == sku]
-        return Excerpt(seq, self.time_us, self.actor, lines, self.metadata)
+        return Excerpt(seq, self.time_us, self.actor, self.row_lines, lines, self.metadata)
 
     @property
     def size_bytes(self) -> int:
@@ -176,7 +179,8 @@ class LineReader:
         if len(body) > _SMALL_ROW_BYTES:
             return self._divide(position, row, effects, sku)
         lines = _numbered(effects)
-        section = _Section(time_us, actor, [], [_encode(lines)], _metadata_of(lines, effects))
+        metadata = _metadata_of(lines, effects)
+        section = _Section(time_us, actor, len(lines), [], [_encode(lines)], metadata)
         self._rows.put(position, section, _SMALL_ROW_BYTES)
         return section
 
@@ -193,9 +197,17 @@ class LineReader:
         lines = lines[sections[number]]
         group_starts, groups = _split(skus[sections[number]], _GROUP_LINES)
         encoded = [_encode(lines[group]) for group in groups]
-        section = _Section(time_us, actor, group_starts, encoded, _metadata_of(lines, effects))
+        metadata = _metadata_of(lines, effects)
+        section = _Section(time_us, actor, len(skus), group_starts, encoded, metadata)
         self._sections.put((position, number), section, section.size_bytes)
         return section
+
+
+def count_lines(seq: int, body: bytes) -> int:
+    try:
+        return sum([len(effect.lines) for effect in _decode_effects(body)])
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise _damaged(seq, error) from error
 
 
 def _numbered(effects: list[_EncodedEffect]) -> list[_EncodedLine]:

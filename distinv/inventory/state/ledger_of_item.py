@@ -3,6 +3,9 @@
 Chains lead backward, so the walk to the start of a page can exceed the page's budget. The server
 then keeps the walk, and continues it for the next page. That request may reach another server, so
 the page also scans a part of the ledger. Its cursor therefore always advances.
+
+Some programs read only one page. So that they get as much as from release 0.4.0, each phase of a
+page also continues until it has covered commands with `Limits.page_scan_rows` lines in all.
 """
 
 from __future__ import annotations
@@ -15,13 +18,15 @@ import msgspec
 from distinv.config import Limits
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.inventory.protocol.queries import LedgerQuery, LedgerRow
-from distinv.inventory.state.ledger_lines import Excerpt
+from distinv.inventory.state.ledger_lines import Excerpt, count_lines
 from distinv.inventory.state.ledger_walk import Walk
 from distinv.inventory.state.tables import Tables
 
 Entries: TypeAlias = list[tuple[int, LedgerRow]]
 """Entries of one command, each with its index among all entries of that command."""
 
+BLOCK_LINES = 6
+"""Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
 _FIRST_PAGE_BUDGETS = 3
 _SINGLE_PAGE_BUDGETS = 12
 _SCAN_SHARE = 4
@@ -42,6 +47,9 @@ class ItemHistory:
         self._key = (query.sku,) if query.location is None else (query.sku, query.location)
         self._budget = _budget_of(query, limits)
         self._cost_limit = self._ledger.read_cost + self._budget
+        self._phase_lines = limits.page_scan_rows
+        self._lines_left = self._phase_lines
+        self._begun = None if query.after is None else query.after[0]
         # The walk leaves the cache, so that an error cannot leave half of a step there.
         self._walk = self._ledger.walks.pop(self._key)
         if query.after is None:
@@ -49,7 +57,7 @@ class ItemHistory:
 
     @property
     def is_spent(self) -> bool:
-        return self._ledger.read_cost >= self._cost_limit
+        return self._lines_left <= 0 and self._ledger.read_cost >= self._cost_limit
 
     def commands(self, first: int, last: int) -> Iterator[tuple[int, Entries]]:
         """Yield the seq and entries of each command that may match, in the query's order."""
@@ -68,10 +76,10 @@ class ItemHistory:
             if self._walk is None or self._walk.last < first:
                 self._walk = self._new_walk(last)
             walk = self._walk
-            if not self._reach(walk, first):
+            if not (self._reach(walk, last + 1) and self._reach(walk, first)):
                 yield from self._scan(first, last)
                 return
-            self._allow_at_least(self._budget // 2)
+            self._begin_filling(self._budget // 2)
             for seq in reversed(walk.found(first, last)):
                 yield seq, self._entries_at(seq)
             first = walk.last + 1
@@ -83,14 +91,14 @@ class ItemHistory:
         if not self._reach(walk, last + 1):
             yield from self._scan(first, last)
             return
-        self._allow_at_least(self._budget // 2)
+        self._begin_filling(self._budget // 2)
         for seq in walk.found(first, last):
             yield seq, self._entries_at(seq)
         while (seq := walk.next_seq) >= first:
             yield seq, _entries_of(self._step(walk))
 
     def _scan(self, first: int, last: int) -> Iterator[tuple[int, Entries]]:
-        self._allow_at_least(self._budget // _SCAN_SHARE)
+        self._begin_filling(self._budget // _SCAN_SHARE)
         encoded = _encode(self._sku)
         rows = self._ledger.reader.rows(first, last, newest_first=self._query.newest_first)
         for seq, _, _, body in rows:
@@ -98,13 +106,26 @@ class ItemHistory:
             if encoded in body:  # This may be any text, so it only rules out the other rows.
                 yield seq, self._entries_at(seq)
             else:
+                self._cover(seq, count_lines(seq, body))
                 yield seq, []
 
-    def _allow_at_least(self, cost: int) -> None:
+    def _begin_filling(self, cost: int) -> None:
+        """Begin the phase that fills the page, and allow it at least this cost."""
+        self._lines_left = self._phase_lines
         self._cost_limit = max(self._cost_limit, self._ledger.read_cost + cost)
 
     def _entries_at(self, seq: int) -> Entries:
-        return _entries_of(self._ledger.lines.excerpt(seq, self._sku))
+        return _entries_of(self._excerpt(seq))
+
+    def _excerpt(self, seq: int) -> Excerpt | None:
+        excerpt = self._ledger.lines.excerpt(seq, self._sku)
+        if excerpt is not None:
+            self._cover(seq, excerpt.row_lines)
+        return excerpt
+
+    def _cover(self, seq: int, lines: int) -> None:
+        if seq != self._begun:  # The previous page has counted that command.
+            self._lines_left -= 1 + lines
 
     # --- walking ------------------------------------------------------------------------------
 
@@ -115,16 +136,21 @@ class ItemHistory:
 
     def _reach(self, walk: Walk, seq: int) -> bool:
         """Visit all commands from `seq` on. Return False if the budget does not suffice."""
-        while walk.unstarted:
+        self._lines_left = self._phase_lines
+        while walk.unstarted or walk.next_seq >= seq:
             if self.is_spent:
                 return False
-            location, latest = walk.unstarted.pop()
-            walk.follow(location, self._start_of(location, latest, walk.last))
-        while walk.next_seq >= seq:
-            if self.is_spent:
-                return False
-            self._step(walk)
+            before = self._lookup_lines()
+            if walk.unstarted:
+                location, latest = walk.unstarted.pop()
+                walk.follow(location, self._start_of(location, latest, walk.last))
+            else:
+                self._step(walk)
+            self._lines_left -= self._lookup_lines() - before
         return True
+
+    def _lookup_lines(self) -> int:
+        return self._ledger.reader.blocks_read * BLOCK_LINES + self._ledger.index_cost
 
     def _start_of(self, location: str, latest: int, last: int) -> int:
         """Return a movement of a level that leads quickly to all those up to `last`."""
@@ -135,7 +161,7 @@ class ItemHistory:
         return self._ledger.sample_after(self._sku, location, last, latest, moved=True) or latest
 
     def _step(self, walk: Walk) -> Excerpt | None:
-        excerpt = self._ledger.lines.excerpt(walk.next_seq, self._sku)
+        excerpt = self._excerpt(walk.next_seq)
         if excerpt is None:
             earlier = self._ledger.reader.last_record(walk.next_seq - 1)
             walk.skip_missing(0 if earlier is None else earlier.seq)

@@ -240,9 +240,14 @@ class LedgerTable:
     def read_cost(self) -> int:
         """A running total of the work of reading, as the equivalent number of scanned rows."""
         cost = self.reader.cost + self.lines.cost + self._sample_lookups * _SAMPLE_COST
-        if self.index is not None:
-            cost += self.index.references.bytes_read // _INDEX_BYTES_PER_COST
-        return cost
+        return cost + self.index_cost
+
+    @property
+    def index_cost(self) -> int:
+        """The share of `read_cost` that is due to the size of the reference index."""
+        if self.index is None:
+            return 0
+        return self.index.references.bytes_read // _INDEX_BYTES_PER_COST
 
     def record(self, seq: int, cache: dict[int, Row] | None = None) -> Record | None:
         """Return the record of the command at `seq`, or None if it is missing, was rejected or is

@@ -29,6 +29,7 @@ from distinv.inventory.protocol.queries import (
     Search,
 )
 from distinv.inventory.state.ledger_lines import Excerpt, SkuLine
+from distinv.inventory.state.ledger_table import HistoryPosition, LedgerTable
 from distinv.inventory.state.tables import Tables
 
 Key: TypeAlias = tuple[str, str]
@@ -38,6 +39,7 @@ _ExpiryRow: TypeAlias = tuple[int, int, int, bytes]
 
 _LOOKUP_COST = 10
 """Cost of an SQL query or of decoding a row, as the equivalent number of scanned rows."""
+_BLOCK_COST = 30
 _LEVEL_COST = 6
 _SEARCH_COST = 30
 _BYTES_PER_COST = 1_000
@@ -47,6 +49,34 @@ _PROBED_PER_COST = 10
 """Number of levels that SQLite searches for a location in the time of one scanned row."""
 
 _encode = msgspec.msgpack.Encoder().encode
+
+
+class _Coverage:
+    """How much of the store a page has covered, with each history row counted once and in full.
+
+    Some programs read only one page. Release 0.4.0 ended it when this measure, or a larger one,
+    reached `Limits.page_scan_rows`. A first page must not end sooner, whatever it costs.
+    """
+
+    def __init__(self, ledger: LedgerTable) -> None:
+        self._ledger = ledger
+        self._seen: set[HistoryPosition] = set()
+        self._rows = -self._lookups()
+
+    @property
+    def rows(self) -> int:
+        return self._rows + self._lookups()
+
+    def add(self, rows: int) -> None:
+        self._rows += rows
+
+    def add_history(self, position: HistoryPosition, excerpt: Excerpt | None) -> None:
+        if excerpt is not None and position not in self._seen:
+            self._seen.add(position)
+            self._rows += _LOOKUP_COST + excerpt.row_lines
+
+    def _lookups(self) -> int:
+        return self._ledger.reader.blocks_read * _BLOCK_COST + self._ledger.index_cost
 
 
 class Past:
@@ -66,6 +96,8 @@ class Past:
         self._position = pin.seq, pin.number
         self._resumed = pin.search
         self._cost = -self._ledger.read_cost
+        self._is_first_page = False
+        self._coverage = _Coverage(self._ledger)
         self._commands: dict[tuple[int, str], _Lines] = {}
         """The lines that have been read, by seq and SKU."""
         self._expiry_rows: dict[int, list[_ExpiryRow]] = {}
@@ -85,7 +117,8 @@ class Past:
     def page(self, query: PastLevelListQuery, rows: Iterable[tuple[Any, ...]]) -> PastLevels:
         """List the levels in `rows`, which come from the table `levels`."""
         listing = query.listing
-        if listing.location is not None and not query.pins:
+        self._is_first_page = not query.pins
+        if listing.location is not None and self._is_first_page:
             self._check_location(listing.location)
         listed: list[LevelRow] = []
         items: dict[str, ItemRow] = {}
@@ -94,6 +127,7 @@ class Past:
             if scanned and (len(listed) == listing.limit or room_bytes <= 0 or self._is_spent()):
                 return self._result(listed, done, None, items.values())
             self._cost += _LEVEL_COST
+            self._coverage.add(1)
             if listing.location in (None, row[1]):
                 found = self._find(row)
                 if isinstance(found, Search):
@@ -140,6 +174,7 @@ class Past:
         if level.on_hand or level.waiting:
             return True
         self._cost += _LOOKUP_COST
+        self._coverage.add(_LOOKUP_COST)
         tables = self._tables
         return None not in (tables.find_location(level.location), tables.find_item(level.sku))
 
@@ -162,6 +197,7 @@ class Past:
             waiting = self._tables.backorders.units.get(key)
             return msgspec.structs.replace(level, waiting=waiting) if waiting else level
         self._cost += _SEARCH_COST
+        self._coverage.add(_LOOKUP_COST)
         resumed = self._resumed
         if resumed is not None and (resumed.sku, resumed.location) == key:
             try:
@@ -170,8 +206,10 @@ class Past:
                 raise InvalidRequest(
                     "`after` must be the `next` cursor of a previous page of this listing."
                 ) from None
+        if self._is_first_page:  # A row that can be skipped must not count towards the coverage.
+            version, chain = self._skip(key, version, chain)
         try:
-            return self._follow(key, version, chain, may_skip=True)
+            return self._follow(key, version, chain, may_skip=not self._is_first_page)
         except _BrokenLink as error:
             raise StoreDamaged(f"the ledger is damaged: {error}") from None
 
@@ -243,8 +281,11 @@ class Past:
     def _command(self, key: Key, seq: int) -> list[SkuLine] | None:
         sku, location = key
         self._cost += _LEVEL_COST
+        self._coverage.add(1)
         if (seq, sku) not in self._commands:
-            self._commands[seq, sku] = _by_location(self._ledger.lines.excerpt(seq, sku))
+            excerpt = self._ledger.lines.excerpt(seq, sku)
+            self._coverage.add_history((seq, 0), excerpt)
+            self._commands[seq, sku] = _by_location(excerpt)
         return self._commands[seq, sku].get(location)
 
     def _expiries(
@@ -258,10 +299,13 @@ class Past:
             self._cost += 1
             if last is not None and number > last:
                 continue
+            self._coverage.add(1 + len(body) // _BYTES_PER_COST)
             if len(body) <= _SEARCHED_BYTES and encoded not in body:
                 self._cost += len(body) // _BYTES_PER_COST
                 continue
-            if lines := _by_location(self._ledger.lines.expiry_excerpt(row, sku)).get(location):
+            excerpt = self._ledger.lines.expiry_excerpt(row, sku)
+            if lines := _by_location(excerpt).get(location):
+                self._coverage.add_history((seq, number), excerpt)
                 yield lines
 
     def _expiries_after(self, seq: int) -> list[_ExpiryRow]:
@@ -273,6 +317,8 @@ class Past:
         return self._expiry_rows[seq]
 
     def _is_spent(self) -> bool:
+        if self._is_first_page and self._coverage.rows < self._limits.page_scan_rows:
+            return False
         return self._cost + self._ledger.read_cost >= self._limits.page_scan_rows
 
 
