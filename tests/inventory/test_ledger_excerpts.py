@@ -30,8 +30,7 @@ def watching_blocks():
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
-def test_entries_and_cursors_of_a_sku_are_those_of_the_whole_ledger(monkeypatch, newest_first):
-    monkeypatch.setattr(ledger_lines, "_SECTION_LINES", 16)
+def test_entries_and_cursors_of_a_sku_are_those_of_the_whole_ledger(newest_first):
     with InventoryStore() as store:
         skus = catalog(store, 20)
         units = dict.fromkeys(skus, 1)
@@ -79,7 +78,7 @@ def test_mass_expiry_does_not_use_up_the_budget_of_every_page():
 
 def test_histories_share_the_bookings_that_they_read():
     with InventoryStore(limits=Limits(ledger_block_rows=1)) as store:
-        skus = catalog(store, 100)
+        skus = catalog(store, 600)
         for _ in range(3):
             store.receive(dict.fromkeys(skus, 1))
         with watching_blocks() as inflate:

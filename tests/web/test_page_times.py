@@ -10,6 +10,7 @@ import pytest
 from test_page import COUNT, anyio_backend, shop  # noqa: F401
 from test_page_scanning import on_hand, submit, visit
 
+from distinv.inventory.state import reading
 from distinv.web.page import queued, queued_counts, returns
 from distinv.web.page.visit import Visit
 
@@ -118,6 +119,23 @@ async def test_newer_total_of_0_stops_a_scan_only_if_goods_have_left(shop, is_so
     await shop.post(COUNT, code="MUG", total=0)
     response = await shop.post(COUNT, code="MUG", made_at=made_at)
     assert (b"overlap-question" if is_sold_out else b"overlap-warning") in response.body
+
+
+async def test_movement_after_an_empty_page_stops_a_scan(shop, monkeypatch):
+    ledger_page = reading.ledger_page
+
+    def empty_at_first(tables, query, *arguments):
+        page = ledger_page(tables, query, *arguments)
+        if query.sku is None or query.after is not None:
+            return page
+        return type(page)(page.seq, (), (1, 0))
+
+    await shop.client.open_count()
+    made_at = await stamp(shop)
+    await shop.client.purchase({"MUG": 5})
+    await shop.post(COUNT, code="MUG", total=0)
+    monkeypatch.setattr(reading, "ledger_page", empty_at_first)
+    assert b"overlap-question" in (await shop.post(COUNT, code="MUG", made_at=made_at)).body
 
 
 @pytest.mark.parametrize(("later_code", "status"), [("MUG", 400), ("FLOUR", 303)])

@@ -5,15 +5,18 @@ lines of a large row are therefore sorted by SKU, and divided into *sections*, w
 listing proceeds by SKU, so it needs only one section of each row at a time. Within a section, the
 lines stay encoded in small *groups*, which take a fraction of the memory of decoded lines.
 
+The history of a single SKU would not repay the sorting. It searches the bytes of the lines instead.
+
 Rows enter the cache through checked reads, and never change, so the cache affects only costs. A
 cost is the equivalent number of scanned rows, each of which takes about a microsecond.
 """
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
-from itertools import count, pairwise, repeat
+from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate, count, pairwise, repeat
 from operator import itemgetter
 from typing import TypeAlias
 
@@ -31,11 +34,15 @@ _SECTION_LINES = 512
 _GROUP_LINES = 8
 _ROWS_CACHED_BYTES = 6 << 20
 _SECTIONS_CACHED_BYTES = 24 << 20
+_JOINED_CACHED_BYTES = 12 << 20
+_JOINED_EFFECT_BYTES = 250
 _OBJECT_BYTES = 64
 """Memory that a string in a collection takes apart from its contents."""
 _LOOKUP_COST = 12
 _LINE_COST = 2
 _SORTED_BYTES_PER_COST = 40
+_JOINED_BYTES_PER_COST = 150
+_SEARCHED_LINES_PER_COST = 50
 
 
 class SkuLine(msgspec.Struct, array_like=True, gc=False):
@@ -106,6 +113,44 @@ class _Section(msgspec.Struct, gc=False):
         return sum(map(len, parts)) + _OBJECT_BYTES * len(parts)
 
 
+class _JoinedEffect(msgspec.Struct, gc=False):
+    kind: int
+    about: bytes
+    lines: bytes
+    offsets: Sequence[int]
+    """Where each line starts, and where the last one ends."""
+
+    def lines_of(self, sku: str) -> Iterator[tuple[int, LineEffect]]:
+        """Yield a SKU's lines with their indexes."""
+        encoded = _encode(sku)
+        end = 0
+        while (found := self.lines.find(encoded, end)) >= 0:
+            index = bisect_right(self.offsets, found) - 1
+            end = self.offsets[index + 1]
+            line = _decode_line(self.lines[self.offsets[index] : end])
+            if line.sku == sku:  # Other fields can contain the same bytes.
+                yield index, line
+
+
+class _JoinedRow(msgspec.Struct, gc=False):
+    time_us: int
+    actor: str
+    effects: list[_JoinedEffect]
+
+    def excerpt(self, seq: int, sku: str) -> Excerpt:
+        excerpt = Excerpt(seq, self.time_us, self.actor, row_lines=0, lines=[], metadata={})
+        movements = 0
+        for index, effect in enumerate(self.effects):
+            for number, line in effect.lines_of(sku):
+                excerpt.lines.append(SkuLine(line, effect.kind, index, movements + number))
+                excerpt.metadata[index] = effect.about
+            line_count = len(effect.offsets) - 1
+            excerpt.row_lines += line_count
+            if effect.kind not in NON_MOVING_KINDS:
+                movements += line_count
+        return excerpt
+
+
 _EncodedLine: TypeAlias = tuple[msgspec.Raw, int, int, int]
 """The fields of a `SkuLine`."""
 _Position: TypeAlias = tuple[int, int]
@@ -114,6 +159,7 @@ _Position: TypeAlias = tuple[int, int]
 _EFFECT = itemgetter(2)
 _encode = msgspec.msgpack.Encoder().encode
 _decode_effects = msgspec.msgpack.Decoder(list[_EncodedEffect]).decode
+_decode_line = msgspec.msgpack.Decoder(LineEffect).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_LineStart]).decode
 _decode_group = msgspec.msgpack.Decoder(list[SkuLine]).decode
 _decode_metadata = msgspec.msgpack.Decoder(Metadata).decode
@@ -130,6 +176,7 @@ class LineReader:
         self._sections: SizedCache[tuple[_Position, int], _Section] = SizedCache(
             _SECTIONS_CACHED_BYTES
         )
+        self._joined: SizedCache[int, _JoinedRow] = SizedCache(_JOINED_CACHED_BYTES)
         self.cost = 0
         """Cost of all excerpts so far, apart from reading their rows."""
 
@@ -143,6 +190,40 @@ class LineReader:
         if seq <= self._removed_to:
             return None
         return self._excerpt((seq, 0), sku, lambda: self._reader.row(seq))
+
+    def single_excerpt(self, seq: int, sku: str) -> Excerpt | None:
+        """Like `excerpt`, but faster for a caller that does not go on to the neighboring SKUs."""
+        if seq <= self._removed_to:
+            return None
+        self.cost += _LOOKUP_COST
+        try:
+            row = self._joined.get(seq) or self._join(seq)
+            if row is None:
+                return None
+            excerpt = row.excerpt(seq, sku)
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise _damaged(seq, error) from error
+        self.cost += len(row.effects) + excerpt.row_lines // _SEARCHED_LINES_PER_COST
+        self.cost += _LINE_COST * len(excerpt.lines)
+        return excerpt
+
+    def _join(self, seq: int) -> _JoinedRow | None:
+        row = self._reader.row(seq)
+        if row is None:
+            return None
+        _, time_us, actor, body = row
+        self.cost += len(body) // _JOINED_BYTES_PER_COST
+        joined = _JoinedRow(time_us, actor, [])
+        size_bytes = len(body)
+        for effect in _decode_effects(body):
+            if effect.kind not in KIND_NAMES:
+                raise ValueError(f"it has unknown kind {effect.kind}")
+            lines = b"".join(effect.lines)
+            offsets = array("I", accumulate(map(len, effect.lines), initial=0))
+            joined.effects.append(_JoinedEffect(effect.kind, bytes(effect.about), lines, offsets))
+            size_bytes += _JOINED_EFFECT_BYTES + offsets.itemsize * len(offsets)
+        self._joined.put(seq, joined, size_bytes)
+        return joined
 
     def expiry_excerpt(self, row: tuple[int, int, int, bytes], sku: str) -> Excerpt | None:
         """Return a SKU's lines in a row of the table `expiries`."""

@@ -118,7 +118,7 @@ class ItemHistory:
         return _entries_of(self._excerpt(seq))
 
     def _excerpt(self, seq: int) -> Excerpt | None:
-        excerpt = self._ledger.lines.excerpt(seq, self._sku)
+        excerpt = self._ledger.lines.single_excerpt(seq, self._sku)
         if excerpt is not None:
             self._cover(seq, excerpt.row_lines)
         return excerpt
