@@ -38,7 +38,7 @@ async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:
                 copy.reorder_points[row.sku] = row.reorder_point
 
     with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 5.
-        await pages.read(_thresholds_after, copy.reorder_points.update)
+        await pages.read(thresholds_after, copy.reorder_points.update)
         return
     with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 3.
         await pages.read(partial(query_builders.list_reorder_points, "", limit=_SUMMED_ROWS), add)
@@ -51,6 +51,6 @@ def _levels_after(cursor: Any) -> PreparedQuery[Page[LevelRow]]:
     return PreparedQuery(query, lambda answer: Page(answer.levels, answer.next, answer.seq))
 
 
-def _thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
+def thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
     query = ThresholdsQuery(cursor, paging.PAGE_ROWS)
     return PreparedQuery(query, lambda answer: Page(answer.points, answer.next, answer.seq))

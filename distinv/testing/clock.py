@@ -19,11 +19,22 @@ from distinv.client import backend, client, lending
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
 from distinv.files.booking import pacing
-from distinv.runtime import driver, startup
+from distinv.runtime import driver, startup, workers
 from distinv.runtime.maintenance import download
 from distinv.testing.virtual_loop import jumping_loop
 
-_READERS = (machine, download, driver, startup, client_driver, client, backend, lending, pacing)
+_READERS = (
+    machine,
+    download,
+    driver,
+    startup,
+    workers,
+    client_driver,
+    client,
+    backend,
+    lending,
+    pacing,
+)
 """Modules that read the clock through the name `monotonic_us`.
 
 The `driver` module also reads the wall clock, to timestamp log entries.

@@ -212,6 +212,16 @@ distinv/server/peers/stop_safety.py
  3. The leader of three or more running voters is ready only if each set has a spare.
     server/test_spare_voters.py::test_only_the_leader_is_not_ready_while_two_of_five_voters_are_down
 
+distinv/server/signs_of_life.py
+ 1. Signs of life leave the store and the node alone.
+    server/test_busy_leader.py::test_signs_of_life_need_no_store_and_take_no_step
+ 2. They bypass the links' queues.
+    wire/test_suspended_links.py::test_separate_datagram_bypasses_a_suspended_link_and_its_queues
+ 3. Only advancing work sends them.
+    runtime/test_long_turns.py::test_only_reported_work_sends_and_errors_do_not_reach_the_store
+ 4. They end after a time.
+    server/test_busy_leader.py::test_leader_in_an_endless_turn_is_replaced
+
 distinv/server/store/repair.py
  1. A server with a lost store is withdrawn and applies nothing. An outvoted store stays lost.
     server/test_repair_invariants.py::test_server_with_a_lost_store_is_withdrawn_and_applies_nothing

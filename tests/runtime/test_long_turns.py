@@ -11,24 +11,25 @@ import pytest
 from distinv import Config, InventoryStore, calls
 from distinv._util.work import THIS_THREAD, report_work
 from distinv.inventory.apply import machine
-from distinv.runtime import driver, long_turns
+from distinv.runtime import long_turns
 from distinv.server.engine import Engine
 from distinv.server.signs_of_life import signs_of_life
-from distinv.testing import MemoryCluster
+from distinv.testing import MemoryCluster, clock
 from distinv.transport.api import Address
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", [clock.jumping_clock("asyncio")], ids=["asyncio"])
 async def test_long_turns_send_signs_of_life_and_cause_no_election_on_a_shared_loop(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    clock = driver.monotonic_us
+    loop_us = clock._loop_us
     worked_us = 0
     sent: Counter[int] = Counter()
 
     def work_slowly() -> None:
         nonlocal worked_us
-        worked_us += 100_000
+        worked_us += 30_000
         report_work()
 
     def counted(engine: Engine, since: int, now: int) -> list[tuple[Address, bytes]]:
@@ -36,7 +37,7 @@ async def test_long_turns_send_signs_of_life_and_cause_no_election_on_a_shared_l
         sent[engine.self_id] += len(datagrams)
         return datagrams
 
-    monkeypatch.setattr(driver, "monotonic_us", lambda: clock() + worked_us)
+    monkeypatch.setattr(clock, "_loop_us", lambda: loop_us() + worked_us)
     monkeypatch.setattr(machine, "report_work", work_slowly)
     monkeypatch.setattr(long_turns, "signs_of_life", counted)
     async with MemoryCluster() as cluster, cluster.client() as client:
@@ -47,11 +48,11 @@ async def test_long_turns_send_signs_of_life_and_cause_no_election_on_a_shared_l
         await cluster.converged()
         assert (await client.cluster()).term == term
     assert len(sent) == 3
-    assert all(sent.values())
+    assert min(sent.values()) >= 10
     assert THIS_THREAD.on_work is None
 
 
-def test_long_turns_send_once_per_heartbeat_and_keep_errors_from_the_store(
+def test_only_reported_work_sends_and_errors_do_not_reach_the_store(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     sent_at: list[int] = []

@@ -30,6 +30,17 @@ def take_long_turn(cluster: VirtualCluster, server: Server, for_us: int, since: 
     server.turn()
 
 
+def test_signs_of_life_need_no_store_and_take_no_step(
+    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine = cluster.leader.engine
+    before = dict(vars(engine.context.node))
+    with monkeypatch.context() as patch:
+        patch.setattr(engine.context, "machine", None)
+        assert signs_of_life(engine, cluster.now, cluster.now + 100 * MS)
+    assert vars(engine.context.node) == before
+
+
 def test_client_stays_with_a_busy_leader(cluster: VirtualCluster) -> None:
     homes = list(cluster.till.homes)
     call = cluster.till.submit(calls.ship({"mug": 1}))

@@ -13,6 +13,7 @@ from attrs import define, field
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
+from distinv.client.stock_lists import thresholds_after
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram, InvalidRequest
 from distinv.inventory.apply.machine import StateMachine
@@ -215,6 +216,8 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.history((3, 0), 10),
         query_builders.unknown(["apple", "nothing"], ["main"]),
         query_builders.latest_counts([("apple", "main")]),
+        query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
+        thresholds_after(None),
     ]
 
 
