@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 from store_kit import START, TIMING, Copy, FakeMachine, Rig, head
 
 from distinv.entry import ORIGIN
@@ -334,6 +335,14 @@ def test_disputed_server_is_presumed_to_be_intact_while_a_silent_one_can_confirm
     assert rig.clients.reads.has_intact_peer == (state == "other")
     hear(rig, 3, now, suspect=True)
     review(rig, now)
+    assert not rig.clients.reads.has_intact_peer
+
+
+def test_stopped_learner_is_not_awaited_to_settle_a_dispute(rig):
+    rig.servers[3] = replace(rig.servers[3], role="unreachable", votes=False)
+    rig.repair.on_damage("a bad row")
+    hear(rig, 2, START + SILENCE, state="other", suspect=True)
+    review(rig, START + SILENCE)
     assert not rig.clients.reads.has_intact_peer
 
 

@@ -347,13 +347,13 @@ class Repair:
         """Return whether the servers that send no reports must be presumed to be intact."""
         if survey.is_majority_silent():
             return True  # This server may be cut off from a cluster that works.
-        if not survey.is_anyone_silent():
-            return False
         reports = survey.recent_reports.values()
-        if any(self._comparison.agrees(report) is False for report in reports):
-            # That server may be suspect only because this one is wrong. A silent one can tell.
+        has_opponent = any(self._comparison.agrees(report) is False for report in reports)
+        if has_opponent and survey.is_comparison_incomplete():
+            # The opponent may be suspect only because this one is wrong. A silent one can tell.
             return True
-        return now < self._alone_at + self._silence_us  # This server has only just met the others.
+        has_just_met_others = now < self._alone_at + self._silence_us
+        return has_just_met_others and survey.is_anyone_silent()
 
     def _stop_if_beyond_repair(self, survey: Survey, now: int) -> None:
         """Raise StoreDamaged if the store is lost, and no other server has appeared in time."""

@@ -71,6 +71,11 @@ class Survey:
     def is_anyone_silent(self) -> bool:
         return len(self.recent_reports) < len(self.servers)
 
+    def is_comparison_incomplete(self) -> bool:
+        """Return whether a server that is expected to compare its state sends no reports."""
+        silent = [peer for peer in self.servers if peer not in self.recent_reports]
+        return any(self._is_comparable(peer) for peer in silent)
+
     def is_majority_silent(self) -> bool:
         """Return whether more than half of all servers, including this one, send no reports."""
         silent = len(self.servers) - len(self.recent_reports)
