@@ -9,10 +9,18 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
+import anyio
 import pytest
 from partitioned_shop import SKUS, UNSOLD, A, B, client_of, memory_clusters, stock, stocked
 
-from distinv import InvalidSku, InventoryStore, PartitionedClient
+from distinv import (
+    InvalidSku,
+    InventoryStore,
+    OutcomeUnknown,
+    PartitionedClient,
+    Unavailable,
+    calls,
+)
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
@@ -154,6 +162,23 @@ async def test_record_of_an_older_client_applies_once_it_is_confirmed(tmp_path: 
             await upgraded.put_item(A)
         with pytest.raises(InvalidSku):
             await first.put_item(B)
+
+
+async def test_confirming_a_partition_that_is_down_does_not_delay_the_others() -> None:
+    async def rename_both() -> None:
+        with pytest.raises((Unavailable, OutcomeUnknown)):
+            await upgraded.execute([calls.put_item(sku, name="Mug") for sku in (A, B)], timeout=5)
+
+    async with stocked() as (shop, clusters):
+        for partition in shop.partitions:
+            await partition.put_item(LAYOUT_SKU, scale=UNCONFIRMED)
+        down = clusters[shop.partitions.index(shop.partition(A))]
+        async with client_of(clusters) as upgraded, anyio.create_task_group() as group:
+            await upgraded.levels([A, B])
+            down.cut(*down.servers)
+            group.start_soon(rename_both)
+            await anyio.wait_all_tasks_blocked()
+            assert await upgraded.purchase({B: 1}, timeout=2)
 
 
 async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
