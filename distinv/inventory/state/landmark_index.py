@@ -107,6 +107,6 @@ class LandmarkScan:
 def _has_landmark_kind(seq: int, body: bytes) -> bool:
     try:
         effects = _decode_kinds(body)
-    except (msgspec.MsgspecError, ValueError) as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error
     return not LANDMARK_KINDS.isdisjoint([effect.kind for effect in effects])

@@ -75,7 +75,7 @@ class Excerpt(msgspec.Struct, gc=False):
     def about(self, line: SkuLine) -> Metadata:
         try:
             return _decode_metadata(self.metadata[line.effect])
-        except (msgspec.MsgspecError, ValueError) as error:
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise _damaged(self.seq, error) from error
 
 
@@ -201,7 +201,7 @@ class LineReader:
             if row is None:
                 return None
             excerpt = row.excerpt(seq, sku)
-        except (msgspec.MsgspecError, ValueError) as error:
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise _damaged(seq, error) from error
         self.cost += len(row.effects) + excerpt.row_lines // _SEARCHED_LINES_PER_COST
         self.cost += _LINE_COST * len(excerpt.lines)
@@ -240,7 +240,7 @@ class LineReader:
             if section is None:
                 return None
             excerpt = section.excerpt(seq, sku)
-        except (msgspec.MsgspecError, ValueError) as error:
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise _damaged(seq, error) from error
         self.cost += _LINE_COST * len(excerpt.lines)
         return excerpt
@@ -287,7 +287,7 @@ class LineReader:
 def count_lines(seq: int, body: bytes) -> int:
     try:
         return sum([len(effect.lines) for effect in _decode_effects(body)])
-    except (msgspec.MsgspecError, ValueError) as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise _damaged(seq, error) from error
 
 
