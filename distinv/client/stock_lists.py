@@ -11,11 +11,12 @@ from typing import Any
 
 from distinv.api import paging, query_builders
 from distinv.api.query_builders import PreparedQuery
+from distinv.api.reorder_points import thresholds_after
 from distinv.api.stock_copy import StockCopy
 from distinv.client.follower_pages import FollowerPages
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol.outcomes import LevelRow
-from distinv.inventory.protocol.queries import LevelListQuery, ThresholdsQuery
+from distinv.inventory.protocol.queries import LevelListQuery
 from distinv.model import LowStock, Page
 
 _SUMMED_ROWS = 250
@@ -49,8 +50,3 @@ async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:
 def _levels_after(cursor: Any) -> PreparedQuery[Page[LevelRow]]:
     query = LevelListQuery("", None, None, cursor, paging.PAGE_ROWS)
     return PreparedQuery(query, lambda answer: Page(answer.levels, answer.next, answer.seq))
-
-
-def thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
-    query = ThresholdsQuery(cursor, paging.PAGE_ROWS)
-    return PreparedQuery(query, lambda answer: Page(answer.points, answer.next, answer.seq))

@@ -15,7 +15,12 @@ from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.parsing import workbook
 from distinv.inventory.protocol.commands import Command
-from distinv.inventory.protocol.queries import BarcodeQuery, ItemListQuery, ReorderPointsQuery
+from distinv.inventory.protocol.queries import (
+    BarcodeQuery,
+    ItemListQuery,
+    ReorderPointsQuery,
+    ThresholdsQuery,
+)
 from distinv.model import ImportReport
 
 MUG, BOX, NEW, UPC = "4006381333931", "14006381333938", "5012345000015", "036000291452"
@@ -152,7 +157,8 @@ def test_older_servers_get_everything_but_the_barcodes(
         return await send(self, call, timeout)
 
     async def old_query(self: Any, prepared: Any) -> Any:
-        if not answers_queries and isinstance(prepared.query, BarcodeQuery | ReorderPointsQuery):
+        newer = BarcodeQuery | ReorderPointsQuery | ThresholdsQuery
+        if not answers_queries and isinstance(prepared.query, newer):
             raise InvalidRequest("unknown query")
         return await query(self, prepared)
 

@@ -15,6 +15,7 @@ from msgspec.structs import astuple, replace
 from distinv._util.messages import Message, join_messages, text_of
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
+from distinv.api.reorder_points import reorder_point_pages
 from distinv.errors import (
     AnswerNeeded,
     InvalidQuantity,
@@ -27,7 +28,6 @@ from distinv.files.booking.tally import Tally
 from distinv.files.checking.barcodes import barcodes_in
 from distinv.files.checking.names import Names, ignoring, scan_items
 from distinv.files.checking.units import Units
-from distinv.files.export.exporting import reorder_point_pages
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow, amount_of
 from distinv.files.reading.row_reader import Row
@@ -312,9 +312,9 @@ class ItemDetails:
         """Add a note if any of the file's reorder points differs from the current one."""
         changes = dict(self._points)
         async for page in reorder_point_pages(backend):
-            for current in page:
-                if changes.get(current.sku) == current.reorder_point:
-                    del changes[current.sku]
+            for sku, point in page:
+                if changes.get(sku) == point:
+                    del changes[sku]
         if changes:
             self.notes["points"] = Message(
                 "the reorder point changes for {items}, such as {sku!r}",

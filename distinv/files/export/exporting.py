@@ -19,7 +19,8 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest, StorageError, Unavailable, VersionMismatch
+from distinv.api.reorder_points import reorder_point_pages
+from distinv.errors import InvalidRequest, StorageError, Unavailable
 from distinv.files.checking.barcodes import cell_of
 from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
 from distinv.files.parsing.cells import check_separator
@@ -29,7 +30,7 @@ from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
 from distinv.inventory.protocol.outcomes import ItemRow, ThresholdRow
 from distinv.inventory.protocol.queries import HistoryRow
-from distinv.model import ExportReport, Item, LowStock, Page
+from distinv.model import ExportReport, Item, Page
 
 COLUMNS: dict[str, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
@@ -169,7 +170,7 @@ class ConsistentExport:
                 self._put_items([effect.item])
             # A signal, such as low stock, mentions a reorder point without setting it.
             if isinstance(effect.subject, ThresholdRow) and effect.kind not in SIGNALS:
-                self._put_points([effect.subject])
+                self._put_points([(effect.subject.sku, effect.subject.reorder_point)])
 
     def exclude(self, sku: str) -> None:
         """Remove an item from the export, with its levels and its reorder point.
@@ -193,10 +194,9 @@ class ConsistentExport:
             row = item.sku, item.name, item.unit, item.scale, others, json.dumps(item.barcodes)
             self._rows.execute("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?)", row)
 
-    def _put_points(self, points: Iterable[LowStock | ThresholdRow]) -> None:
+    def _put_points(self, points: Iterable[tuple[str, int]]) -> None:
         """Store reorder points. The history has -1 for a removed one, which is stored as NULL."""
-        rows = [(point.sku, point.reorder_point) for point in points]
-        self._rows.executemany("REPLACE INTO points VALUES (?, nullif(max(?, -1), -1))", rows)
+        self._rows.executemany("REPLACE INTO points VALUES (?, nullif(max(?, -1), -1))", points)
 
     def write(self, seq: int) -> ExportReport:
         """Write the export, and a JSON summary next to it with the seq and the digest.
@@ -276,14 +276,3 @@ class ConsistentExport:
         levels = self._rows.execute(f"SELECT sku, on_hand {_LEVELS}")
         for sku, group in groupby(levels, lambda level: level[0]):
             yield sku, sum(on_hand for _, on_hand in group)
-
-
-async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]:
-    """Yield all reorder points, or none if the servers are too old to list them."""
-    page = None
-    try:
-        async for page in paging.pages(backend, query_builders.list_reorder_points):
-            yield page
-    except (InvalidRequest, VersionMismatch):
-        if page is not None:  # The servers know the query, so this is a real failure.
-            raise

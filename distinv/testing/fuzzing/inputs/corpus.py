@@ -13,7 +13,7 @@ from attrs import define, field
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
-from distinv.client.stock_lists import thresholds_after
+from distinv.api.reorder_points import thresholds_after
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram, InvalidRequest
 from distinv.inventory.apply.machine import StateMachine

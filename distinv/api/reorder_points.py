@@ -1,0 +1,47 @@
+"""List the reorder points alone. The public list also adds up every item's stock."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+from distinv.api import paging
+from distinv.api.backend import Backend
+from distinv.api.query_builders import PreparedQuery
+from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.inventory.protocol.queries import LowStocks, ReorderPointsQuery, ThresholdsQuery
+from distinv.model import Page
+
+
+async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[tuple[str, int]]]:
+    """Yield all SKUs with their reorder points, or none if the servers are too old to list them.
+
+    Older servers and partitions reject the cheap query. Both queries have the same cursors, so the
+    second can take over when the client moves to an older server.
+    """
+    cursor = None
+    for query_after in (thresholds_after, _summed_points_after):
+        try:
+            while True:
+                page = await backend.query(query_after(cursor))
+                yield page
+                cursor = page.next
+                if cursor is None:
+                    return
+        except (InvalidRequest, VersionMismatch) as error:
+            failure = error
+    if cursor is not None:  # The list has begun, so this is a real failure.
+        raise failure
+
+
+def thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
+    query = ThresholdsQuery(cursor, paging.PAGE_ROWS)
+    return PreparedQuery(query, lambda answer: Page(answer.points, answer.next, answer.seq))
+
+
+def _summed_points_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:
+    def read(answer: LowStocks) -> Page[tuple[str, int]]:
+        points = tuple((row.sku, row.reorder_point) for row in answer.rows)
+        return Page(points, answer.next, answer.seq)
+
+    return PreparedQuery(ReorderPointsQuery("", cursor, paging.PAGE_ROWS), read)
