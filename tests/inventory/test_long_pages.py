@@ -35,6 +35,7 @@ def stock(log, bins, is_stocked=lambda sku: True):
 @pytest.fixture
 def log(tmp_path, monkeypatch):
     monkeypatch.setattr(listing, "STEP_ROWS", 2)
+    monkeypatch.setattr("distinv.inventory.state.stocked_levels.STEP_ITEMS", 2)
     with TillLog(tmp_path / "store") as log:
         stock(log, 3)
         log.run(calls.open_count(location="bin-1"))

@@ -45,6 +45,14 @@ def level_reads(chain, monkeypatch):
 
     for name in ("get", "checked"):
         monkeypatch.setattr(Table, name, counting(getattr(Table, name)))
+    checksums_of = Table._checksums_of
+
+    def counted_batch(table, columns):
+        if table.name == "levels":
+            reads.extend(zip(*columns))
+        return checksums_of(table, columns)
+
+    monkeypatch.setattr(Table, "_checksums_of", counted_batch)
     return reads
 
 
@@ -52,7 +60,7 @@ def level_reads(chain, monkeypatch):
     ("call", "most"),
     [
         (calls.put_location("kiosk", sellable=False), 3),
-        (calls.put_location("shop-07", sellable=False), 10),
+        (calls.put_location("shop-07", sellable=False), 6),
         (calls.receive(dict.fromkeys(SKUS, 1), location="shop-07"), 5),
         (calls.transfer(dict.fromkeys(SKUS, 1), "shop-07", "shop-08"), 15),
         (calls.ship(dict.fromkeys(SKUS, 1), location="shop-07"), 10),
@@ -94,6 +102,46 @@ def test_damaged_level_does_not_make_up_for_a_closed_location(chain):
     chain.reopen("UPDATE levels SET on_hand = 99 WHERE sku = 'K' AND location = 'shop-00'")
     with pytest.raises(StoreDamaged):
         chain.run(calls.put_location("kiosk", sellable=False))
+
+
+def test_reopening_reads_only_the_levels_of_low_items(chain, level_reads):
+    chain.run(calls.put_location("shop-07", sellable=False))
+    level_reads.clear()
+    chain.run(calls.put_location("shop-07", sellable=True))
+    assert not level_reads
+
+
+@pytest.mark.parametrize(
+    ("sellable", "damage"),
+    [
+        (False, "DELETE FROM thresholds WHERE sku = 'C'"),
+        (False, "DELETE FROM levels WHERE sku = 'C' AND location = 'shop-07'"),
+        (False, "UPDATE levels SET on_hand = 999 WHERE sku = 'C'"),
+        (True, "DELETE FROM low_items"),
+        (True, "DELETE FROM levels WHERE sku = 'C' AND location = 'shop-07'"),
+    ],
+)
+def test_damage_does_not_hide_a_signal_of_a_shop_with_most_items(chain, sellable, damage):
+    chain.run(calls.set_reorder_point("C", 295))
+    chain.run(calls.put_location("shop-07", sellable=not sellable))
+    chain.reopen(damage)
+    with pytest.raises(StoreDamaged):
+        chain.run(calls.put_location("shop-07", sellable=sellable))
+
+
+def test_uncounted_reads_only_the_stock_of_its_location(chain, level_reads, monkeypatch):
+    monkeypatch.setattr("distinv.inventory.state.stocked_levels.STEP_ITEMS", 2)
+    chain.run(calls.open_count(location="shop-07"))
+    assert [level.sku for level in chain.read(queries.list_uncounted(1))] == list(SKUS)
+    assert len(level_reads) == len(SKUS)
+
+
+@pytest.mark.parametrize("damage", ["DELETE FROM levels", "UPDATE levels SET on_hand = 0"])
+def test_damage_does_not_hide_an_uncounted_level(chain, damage):
+    chain.run(calls.open_count(location="kiosk"))
+    chain.reopen(f"{damage} WHERE sku = 'K'")
+    with pytest.raises(StoreDamaged):
+        chain.read(queries.list_uncounted(1))
 
 
 def test_closing_and_emptying_a_location_in_one_command_raises_its_signals(chain):
@@ -145,6 +193,9 @@ def test_signals_equal_those_of_protocol_4_whatever_is_cached(monkeypatch, seed)
     expected = random_log(seed, protocol=4).history()
     assert random_log(seed).history() == expected
     assert random_log(seed, levels_cached=8).history() == expected
+    # Always take the shortcuts for large locations.
+    monkeypatch.setattr(Table, "seems_longer_than", lambda table, rows: False)
+    assert random_log(seed).history() == expected
 
 
 def test_back_in_stock_reports_the_total_although_one_location_settles_the_signal() -> None:

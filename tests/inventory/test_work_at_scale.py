@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import shutil
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from attrs import define
+from attrs import define, evolve
 from inventory_kit import DAY_US, START_US, Clock
 from msgspec.structs import replace
 from work_meter import counted_work
@@ -28,6 +27,12 @@ from distinv.inventory.protocol.declarations import QUERIES, BaseOperation, Base
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import State
 
+PROBING = ("close location", "reopen bin", "uncounted")
+"""SQLite looks up one level per item, and returns only those that the call needs."""
+SKIPPING = ("levels by location", "past levels by location")
+"""These calls check about two levels per item, however many locations have the item."""
+FILTERING = ("ledger by location", "expired reservations", "reservations by item")
+"""These calls scan the history, one bounded page at a time."""
 GROWING: dict[str, str] = {
     "digest": "The digest is defined as a hash of all stock.",
     "locations": "The result lists every location.",
@@ -36,19 +41,21 @@ GROWING: dict[str, str] = {
         "It searches the open reservations in memory, of which there are at most "
         "`reservations_max`. An index by level would slow down every reservation."
     ),
+    **dict.fromkeys(
+        PROBING,
+        "SQLite builds an index by location in one statement, which would stall an upgrade.",
+    ),
+    **dict.fromkeys(
+        SKIPPING,
+        "Only the links between rows prove that no empty level is missing. An index has none.",
+    ),
+    **dict.fromkeys(
+        FILTERING,
+        "An index would add writes to orders or expiries, and an upgrade would have to build it "
+        "from the whole history.",
+    ),
 }
 """The cases that may grow, each with its reason. An avoidable scan is a bug, and not a reason."""
-UNINDEXED = (
-    "close location",
-    "reopen location",
-    "levels by location",
-    "past levels by location",
-    "uncounted",
-    "ledger by location",
-    "expired reservations",
-    "reservations by item",
-)
-"""Known bugs: these calls scan a table because it lacks an index. They are expected to fail."""
 
 FACTOR = 1.25
 SLACK = {"rows": 10, "bytes": 8_000, "steps": 100, "lines": 100}
@@ -95,6 +102,7 @@ def operation_cases(shop: Shop) -> dict[str, BaseOperation]:
         "create location": c.PutLocation("new"),
         "close location": c.PutLocation("outlet", sellable=False),
         "reopen location": c.PutLocation("quarantine", sellable=True),
+        "reopen bin": c.PutLocation("returns", sellable=True),
         "ensure location": c.EnsureLocation("new"),
         "delete location": c.DeleteLocation("unused"),
         "reserve": c.Reserve(mug, "main", TTL_US),
@@ -221,6 +229,8 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: Shop) -> None:
     store.put_location("quarantine", sellable=False)
     for location in ("main", "outlet", "quarantine"):
         store.receive({"MUG": 100, "MUG-COUNTED": 100, "MUG-LOW": 2}, location=location)
+    store.put_location("returns", sellable=False)
+    store.receive({"MUG-LOW": 1}, location="returns")  # Too little to start from the low items.
     store.set_thresholds("MUG-LOW", reorder_point=5)
     shop.early_us = clock.now_us + TTL_US
     clock.now_us += 2 * TTL_US
@@ -261,11 +271,11 @@ def shops(tmp_path_factory: pytest.TempPathFactory) -> list[Shop]:
     return [build_shop(folder / f"{size}.db", size) for size in (10, 100)]
 
 
-def work_of(name: str, shop: Shop, folder: Path) -> Counter[str]:
+def work_of(name: str, shop: Shop, folder: Path, limits: Limits = LIMITS) -> Counter[str]:
     """Run a case on a copy of the shop. It must succeed, because a rejection would be cheap."""
     case = cases(shop)[name]
     path = shutil.copy(shop.path, folder)
-    with InventoryStore(path, clock=lambda: shop.now_us, limits=LIMITS) as store:
+    with InventoryStore(path, clock=lambda: shop.now_us, limits=limits) as store:
         store.put_item("FIRST")  # The first command also opens the session.
         with counted_work(store.machine._database) as work:
             if isinstance(case, BaseQuery):
@@ -276,9 +286,11 @@ def work_of(name: str, shop: Shop, folder: Path) -> Counter[str]:
     return work
 
 
-def growth_of(name: str, shops: list[Shop], folder: Path) -> dict[str, tuple[int, int]]:
+def growth_of(
+    name: str, shops: list[Shop], folder: Path, limits: Limits = LIMITS
+) -> dict[str, tuple[int, int]]:
     """Return the counters that grow, with their values in the small and the large shop."""
-    small, large = [work_of(name, shop, folder) for shop in shops]
+    small, large = [work_of(name, shop, folder, limits) for shop in shops]
     return {
         unit: (small[unit], large[unit])
         for unit, slack in SLACK.items()
@@ -291,16 +303,8 @@ def test_every_declaration_has_a_case() -> None:
     assert covered == {*c.OPERATION_SINCE, *QUERIES}
 
 
-def bounded_cases() -> Iterator[object]:
-    for name in cases(Shop()):
-        if name in UNINDEXED:
-            yield pytest.param(name, marks=pytest.mark.xfail(reason="lacks an index", strict=True))
-        elif name not in GROWING:
-            yield name
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("name", list(bounded_cases()))
+@pytest.mark.parametrize("name", [name for name in cases(Shop()) if name not in GROWING])
 def test_work_does_not_grow(name: str, shops: list[Shop], tmp_path: Path) -> None:
     growth = growth_of(name, shops, tmp_path)
     assert not growth, f"{name}: {growth}"
@@ -313,11 +317,40 @@ def test_exception_is_needed(name: str, shops: list[Shop], tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["close location", "reopen location"])
-def test_change_of_a_location_decodes_no_unrelated_rows(
-    name: str, shops: list[Shop], tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("name", PROBING)
+def test_probing_decodes_no_unrelated_rows(name: str, shops: list[Shop], tmp_path: Path) -> None:
     assert growth_of(name, shops, tmp_path).keys() <= {"steps"}
+
+
+@pytest.fixture(scope="module")
+def warehouses(shops: list[Shop], tmp_path_factory: pytest.TempPathFactory) -> list[Shop]:
+    """Return two copies of the small shop, with its first items in 10 and in 100 more bins."""
+    copies = []
+    for bins in (10, 100):
+        path = Path(shutil.copy(shops[0].path, tmp_path_factory.mktemp("warehouse")))
+        with InventoryStore(path, clock=lambda: shops[0].now_us, limits=LIMITS) as store:
+            lines = {item.sku: 1 for item in store.list_items("A-")}
+            setup = []
+            for number in range(bins):
+                name = f"bin-{number}"
+                setup += [calls.put_location(name), calls.receive(lines, location=name)]
+            store.execute(setup)  # Equal seqs make both ledgers fill a block at the same time.
+        copies.append(evolve(shops[0], path=path))
+    return copies
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [*PROBING, *SKIPPING])
+def test_reads_of_one_location_do_not_grow_with_the_others(
+    name: str, warehouses: list[Shop], tmp_path: Path
+) -> None:
+    assert not growth_of(name, warehouses, tmp_path).keys() & {"rows", "bytes", "steps"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [*SKIPPING, *FILTERING, "levels below"])
+def test_page_scan_rows_bounds_a_page(name: str, shops: list[Shop], tmp_path: Path) -> None:
+    assert not growth_of(name, shops, tmp_path, evolve(LIMITS, page_scan_rows=20))
 
 
 @pytest.mark.slow

@@ -102,6 +102,8 @@ class Table:
         self._columns = ", ".join(definition.key + definition.values)
         extra = "previous, checksum" if self._has_columns else "NULL, NULL"
         self._select = f"SELECT {self._columns}, {extra} FROM {self.name}"
+        checksum = "checksum" if self._has_columns else "NULL"
+        self._select_unlinked = f"SELECT {self._columns}, {checksum} FROM {self.name}"
         self._where_key = "WHERE " + " AND ".join(f"{column} = ?" for column in definition.key)
         self._select_next = f"{self._select} {_range(definition.key, '>=', self._key_size)} LIMIT 1"
 
@@ -167,8 +169,20 @@ class Table:
 
     def select(self, clauses: str, *values: Any) -> list[Row]:
         """Return the rows that SQL clauses select. Unlike other reads, this can miss a row."""
-        found = self._database.execute(f"{self._select} {clauses}", values).fetchall()
-        return list(map(self.checked, found))
+        found = self._database.execute(f"{self._select_unlinked} {clauses}", values).fetchall()
+        if not found:
+            return []
+        *columns, checksums = zip(*found)
+        rows = list(zip(*columns))
+        if checksums != self._checksums_of(columns):
+            for row, checksum in zip(rows, checksums):
+                self.checked((*row, None, checksum))  # Plain rows are not damaged.
+        return rows
+
+    def seems_longer_than(self, rows: int) -> bool:
+        """Count without checking, so use the answer only to choose between two ways to read."""
+        select = f"SELECT 1 FROM {self.name} LIMIT 1 OFFSET ?"
+        return self._database.execute(select, (rows,)).fetchone() is not None
 
     def checked(self, stored: Stored) -> Row:
         """Check a stored row, and return its values."""
@@ -237,7 +251,8 @@ class Table:
     def _checksums_of(self, columns: list[Column]) -> Column:
         """Return the checksums of many rows. This repeats `hash_of`, to save a call per row."""
         if not self.label:
-            return tuple([self.hash_of(row) & CHECKSUM_MASK for row in zip(*columns)])
+            hashes = map(crc32, map(_encode, zip(*columns)), repeat(self._seed))
+            return tuple([hashed & CHECKSUM_MASK for hashed in hashes])
         checksums = []
         for encoded in map(_encode, zip(repeat(self.label), *columns)):
             hashed = _EMPTY_HASH.copy()

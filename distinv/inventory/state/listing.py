@@ -30,6 +30,7 @@ from distinv.inventory.protocol.queries import (
 )
 from distinv.inventory.state.cells import COUNT_MAX, LocationCell
 from distinv.inventory.state.numbered import NumberedTable
+from distinv.inventory.state.stocked_levels import StockSearch
 
 STEP_ROWS = 510
 """Rows per step, which take 2 to 5 ms. Two steps fill the largest page that has no filter."""
@@ -85,10 +86,14 @@ class LevelPager:
             self._rows_left = min(self._rows_left, query.limit + 1)
 
     def step(self, view: View) -> Levels | None:
+        return self.take(self._candidates(view.database.levels), view)
+
+    def take(self, candidates: Iterator[Row], view: View) -> Levels | None:
+        """Do a step with candidates from any source, which must be in order."""
         query = self._query
         listed = self._listed
         most = min(self._rows_left, STEP_ROWS)
-        for count, row in enumerate(self._candidates(view.database.levels), 1):
+        for count, row in enumerate(candidates, 1):
             sku, location, on_hand, reserved, committed, version, _ = row
             if (
                 query.location in (None, location)
@@ -119,6 +124,14 @@ class LevelPager:
         else:
             rows = levels.scan(start)
         return _while_prefix(rows, query.prefix)
+
+
+def candidate_levels(levels: Table, query: LevelListQuery) -> Iterator[Row]:
+    """Iterate over the levels that a query may list. Some may be at other locations."""
+    if query.location is None:
+        return rows_by_sku(levels, query.prefix, query.after)
+    rows = _levels_around(levels, query.location, _start_of(query.prefix, query.after))
+    return _while_prefix(rows, query.prefix)
 
 
 def _is_in_catalog(view: View, sku: str, location: str) -> bool:
@@ -187,7 +200,11 @@ class UncountedPager:
         limits: Limits,
         most: int,
         recent: Container[str] = (),
+        *,
+        search: StockSearch | None = None,
     ) -> None:
+        """A `search` replaces the scan. It suits only a query without a prefix or a cursor."""
+        self._search = search
         self._limit = query.limit
         self._counted = {line.sku for line in count.lines}
         self._recent = recent
@@ -195,7 +212,7 @@ class UncountedPager:
         self._levels = LevelPager(levels, limits)
 
     def step(self, view: View) -> Levels | None:
-        page = self._levels.step(view)
+        page = self._step_levels(view)
         if page is None:
             return None
         rows = [row for row in page.levels if row.on_hand and row.sku not in self._counted]
@@ -204,6 +221,21 @@ class UncountedPager:
             return Levels(view.seq, tuple(rows), page.next)
         last = rows[self._limit - 1]
         return Levels(view.seq, tuple(rows[: self._limit]), (last.sku, last.location))
+
+    def _step_levels(self, view: View) -> Levels | None:
+        search = self._search
+        if search is None:
+            return self._levels.step(view)
+        if search.step(view.database):
+            return None
+        self._search = None
+        if not search.is_complete:
+            return None  # The scan finds the missing levels, or raises StoreDamaged.
+        stocked = iter(search.levels())
+        page = None
+        while page is None:
+            page = self._levels.take(stocked, view)
+        return page
 
 
 class ThresholdPager:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any
 
@@ -21,6 +21,7 @@ from distinv.inventory.protocol.declarations import QUERIES, require_all
 from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import replayed_outcome
 from distinv.inventory.protocol.outcomes import (
+    CountRow,
     ItemRow,
     ReservationRow,
     State,
@@ -88,12 +89,14 @@ from distinv.inventory.state.listing import (
     ThresholdPager,
     UncountedPager,
     View,
+    candidate_levels,
     rows_by_sku,
 )
 from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
+from distinv.inventory.state.stocked_levels import StockSearch
 from distinv.inventory.state.tables import Tables
 
 
@@ -140,7 +143,20 @@ class Reader:
         count = self._tables.counts.get(query.count)
         if count is None or self._tables.find_location(count.location) is None:
             return None
-        return UncountedPager(query, count, self._limits, self._limits.page_rows)
+        return self._pager_for_count(query, count)
+
+    def _pager_for_count(self, query: UncountedQuery, count: CountRow) -> UncountedPager:
+        location = self._tables.location(count.location)
+        most = self._limits.page_rows
+        if isinstance(query, UncountedSinceQuery):
+            # This page is not sliced, so it must not search the whole catalog.
+            recent = RecentCounts(self._tables, count.location, query.since_us)
+            most = min(most, recent.levels_per_page)
+            return UncountedPager(query, count, self._limits, most, recent)
+        search = None
+        if location.stocked <= most and not query.prefix and query.after is None:
+            search = StockSearch(location)
+        return UncountedPager(query, count, self._limits, most, search=search)
 
     def view(self) -> View:
         """Return the current state for a pager. It is valid until the next entry is applied."""
@@ -250,7 +266,7 @@ class Reader:
 
     def past_level_list(self, query: PastLevelListQuery) -> PastLevels:
         past = self._past(query)
-        rows = rows_by_sku(self._tables.database.levels, query.listing.prefix, query.listing.after)
+        rows = candidate_levels(self._tables.database.levels, query.listing)
         return past.page(query, rows)
 
     def _past(self, query: PastLevelQuery | PastLevelListQuery) -> Past:
@@ -261,14 +277,8 @@ class Reader:
     def uncounted(self, query: UncountedQuery) -> Levels:
         """List the levels that a stocktake lacks. The page may be short or empty."""
         (count,) = self.counts(CountsQuery(query.count)).counts
-        most = self._limits.page_rows
-        recent: Container[str] = ()
-        if isinstance(query, UncountedSinceQuery):
-            recent = RecentCounts(self._tables, count.location, query.since_us)
-            most = min(most, recent.levels_per_page)
-        self._tables.location(count.location)
+        pager = self._pager_for_count(query, count)
         view = self.view()
-        pager = UncountedPager(query, count, self._limits, most, recent)
         page = None
         while page is None:
             page = pager.step(view)
