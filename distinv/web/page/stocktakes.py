@@ -83,17 +83,8 @@ async def stocktake(
     visit: Visit, unknown_code: str = "", overlap: Overlap | None = None
 ) -> Response:
     """Show the counted lines, the items that are not counted yet, or the review before applying."""
-    copy = visit.stock.copy
     show = visit.query.get("show", "")
-    if show == "review":
-        # The review has no live updates, so that it cannot change just before a click.
-        visit.stop_if_unchanged(None)
-    elif show == "uncounted" and not visit.query.get("since"):
-        # Any movement can change which items have stock. With `since`, the list comes from the
-        # servers, and is too costly to read again after every sale.
-        visit.stop_if_unchanged(copy.position)
-    else:
-        visit.stop_if_unchanged(copy.counted_at)
+    _stop_if_unchanged(visit, show)
     try:
         at = counting.typed_time(visit)
     except FormError as error:
@@ -114,7 +105,7 @@ async def stocktake(
     page, pages = page_number(visit, len(rows), ROWS)
     return visit.render(
         "stocktake",
-        copy=copy,
+        copy=visit.stock.copy,
         count=count,
         show=show,
         at=at,
@@ -131,6 +122,20 @@ async def stocktake(
         overlap=overlap,
         is_older_tab=_is_update_for_older_tab(visit),
     )
+
+
+def _stop_if_unchanged(visit: Visit, show: str) -> None:
+    """End a live update early if nothing has happened that this view shows."""
+    copy = visit.stock.copy
+    if show == "review":
+        # The review has no live updates, so that it cannot change just before a click.
+        visit.stop_if_unchanged(None)
+    elif show == "uncounted" and not visit.query.get("since"):
+        # Any movement can change which items have stock. With `since`, the list comes from the
+        # servers, and is too costly to read again after every sale.
+        visit.stop_if_unchanged(copy.position)
+    else:
+        visit.stop_if_unchanged(copy.counted_at)
 
 
 def _is_update_for_older_tab(visit: Visit) -> bool:
