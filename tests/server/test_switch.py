@@ -26,6 +26,7 @@ from distinv.plugins.manager import Plugins
 from distinv.server.admin.switch_requests import BUILT_IN
 from distinv.testing.virtual_hosts import ELECTIONS, MULTICASTS, Server
 from distinv.testing.virtual_network import BROADCAST, NO_FAULTS, Faults
+from distinv.wire.batch import NO_PLUGINS
 from distinv.wire.messages import AdminRequest, PluginList
 from distinv.wire.versions import NEWEST_PROTOCOL
 
@@ -462,3 +463,18 @@ def test_switches_under_load_loss_and_crashes_fail_no_call(seed: int) -> None:
     assert in_use(cluster) == [names] * 4
     assert len({status(server).state_digest for server in cluster.servers}) == 1
     assert not any(server.logged("has been disabled") for server in cluster.servers)
+
+
+def test_state_before_the_first_switch_restores_the_own_plugins() -> None:
+    """A repair installs such a state if the snapshot is older than the switch."""
+    cluster = new_cluster()
+    own = in_use(cluster)[0]
+    switch(cluster, "ring/custom")
+    server = cluster.servers[0]
+    server.engine.plugins.follow(NO_PLUGINS, cluster.now)
+    assert server.engine.plugins.problems == {}
+    assert "is not installed" not in str(server.engine.context.lines)
+    assert in_use(cluster)[0] == own
+    server.engine.plugins.follow(server.machine.plugins, cluster.now)
+    sell(cluster)
+    assert in_use(cluster) == ["ring/custom"] * 3

@@ -54,7 +54,10 @@ class RunningPlugins:
         return ""
 
     def follow(self, chosen: ChosenPlugins, now: int) -> None:
-        """Replace each plugin that has been switched since the last call."""
+        """Replace each plugin that has been switched since the last call.
+
+        A repair can go back to a state before the first switch, whose choices have no name.
+        """
         before, self.chosen = self.chosen, chosen
         if not self._context.node.uses_plugins:
             return  # The store has moved to a shared log, which needs neither plugin.
@@ -66,7 +69,8 @@ class RunningPlugins:
     def _switch_election(self, name: str, now: int) -> None:
         context, own = self._context, self._context.settings.election_label
         random = plugin_random(context.random)
-        election = self._start("election", name, random, own, own)
+        self.problems.pop("election", None)
+        election = self._start("election", name, random, own, own) if name else None
         if election is None:
             name = own
             with suppress(Exception):  # The previous election then stays in use.
@@ -80,9 +84,16 @@ class RunningPlugins:
     def _switch_multicast(self, chosen: Chosen, now: int) -> None:
         context, multicaster = self._context, self.multicaster
         own, random = context.settings.multicast_label, plugin_random(context.random)
-        strategy = self._start("multicast", chosen.name, random, own, "fanout")
-        self.multicast = "fanout" if strategy is None else chosen.name
-        multicaster.replace(strategy, chosen.name, chosen.count, now)
+        self.problems.pop("multicast", None)
+        name = chosen.name or own
+        strategy = None
+        if chosen.name:
+            strategy = self._start("multicast", name, random, own, "fanout")
+        else:
+            with suppress(Exception):  # The server then uses its links.
+                strategy = multicaster.create(context.multicast, random)
+        self.multicast = "fanout" if strategy is None else name
+        multicaster.replace(strategy, name, chosen.count, now)
         context.node.multicast = multicaster.report
 
     def _create(self, kind: str, name: str, random: Random) -> Any:
@@ -114,7 +125,6 @@ class RunningPlugins:
             cause = error if error.__cause__ else None
             self._context.lines.append(events.LogMessage("warning", text, cause))
             return None
-        self.problems.pop(kind, None)
         text = f"using the {kind} {name}, which was selected with `distinv switch`"
         if name != own:
             text += f"; it overrides this server's --{kind} {own}"
