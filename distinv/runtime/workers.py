@@ -24,6 +24,20 @@ T = TypeVar("T")
 
 SLICE_MIN_US = 4_000
 SLICE_MAX_US = 15_000
+SATURATED_SLICE_MAX_US = 100_000
+"""A slice sends no heartbeats, so it must stay well below the election timeout."""
+
+
+def _slice_us(paused_us: int) -> int:
+    """Return the length of a slice that has waited this long for other work.
+
+    Within its bounds, a slice lasts as long as that work did. It is thus short on a quiet server,
+    and a job still gets its share of a busy one. Between very long turns, the usual bound would
+    starve a page until a client that gets no reports of progress gives up.
+    """
+    usual_us = min(paused_us, SLICE_MAX_US)
+    saturated_us = min(paused_us // 2, SATURATED_SLICE_MAX_US)
+    return max(SLICE_MIN_US, usual_us, saturated_us)
 
 
 class Workers:
@@ -37,6 +51,7 @@ class Workers:
         """Number of scheduled or running jobs."""
         self._slicing = anyio.Lock()
         """Makes jobs take turns, so that several delay a sale no longer than one does."""
+        self._slice_ended_at = 0
 
     async def run(self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """Run blocking work. With `abandon`, a cancellation does not wait for it to finish."""
@@ -56,16 +71,17 @@ class Workers:
     async def _run_slice(self, steps: Steps[None]) -> bool:
         """Let waiting work go first, then do some steps. Return whether more are left.
 
-        Within its bounds, a slice lasts as long as that other work did. It is thus short on a quiet
-        server, and a job still gets its share of a busy one. A thread would get no such share: it
-        has to win the interpreter's lock again for every row that it reads.
+        A thread would get no fair share of a busy server: it has to win the interpreter's lock
+        again for every row that it reads.
         """
-        async with self._slicing:
-            paused_at = monotonic_us()
+        ready_at = monotonic_us()
+        async with self._slicing:  # Other work also runs while the lock is being acquired.
             await anyio.lowlevel.checkpoint()
             now = monotonic_us()
-            until = now + max(SLICE_MIN_US, min(now - paused_at, SLICE_MAX_US))
-            return any(monotonic_us() >= until for _ in steps)
+            until = now + _slice_us(now - max(ready_at, self._slice_ended_at))
+            has_more = any(monotonic_us() >= until for _ in steps)
+            self._slice_ended_at = monotonic_us()
+            return has_more
 
     async def run_as_job(self, work: Callable[[], T]) -> T:
         """Run blocking work during which the data directory must stay as it is."""

@@ -83,7 +83,7 @@ def test_jobs_beyond_the_maximum_wait_and_hear_of_the_progress_of_the_others() -
 async def test_stepwise_jobs_finish_and_let_a_busy_loop_run_between_all_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(workers, "monotonic_us", count(0, workers.SLICE_MAX_US).__next__)
+    monkeypatch.setattr(workers, "monotonic_us", count(0, workers.SATURATED_SLICE_MAX_US).__next__)
     events: list[str] = []
     reports: list[int] = []
 
@@ -104,3 +104,28 @@ async def test_stepwise_jobs_finish_and_let_a_busy_loop_run_between_all_slices(
             await anyio.lowlevel.checkpoint()
     assert "step step" not in " ".join(events)
     assert reports
+
+
+@pytest.mark.anyio
+async def test_long_turns_do_not_starve_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A client of 0.4.0 gets no reports of progress, and gives up after 10 seconds."""
+    now_us = 0
+    monkeypatch.setattr(workers, "monotonic_us", lambda: now_us)
+    steps_left = 40
+
+    def page() -> Steps[None]:
+        nonlocal now_us, steps_left
+        while steps_left:
+            now_us += 5_000
+            steps_left -= 1
+            yield
+
+    jobs = BackgroundJobs(limit=1)
+    jobs.request(b"page", noting([], ""))
+    (job,) = jobs.take(lambda kind: Stepwise(page()))
+    async with anyio.create_task_group() as group:
+        group.start_soon(workers.Workers(inline=False, poll_us=1).complete, job)
+        while steps_left:
+            now_us += 400_000
+            await anyio.lowlevel.checkpoint()
+    assert now_us < 5_000_000
