@@ -1,10 +1,11 @@
 """Large commands load their rows in bulk, with the same results as one at a time."""
 
 from contextlib import closing
+from unittest.mock import patch
 
 from history_kit import IMPOSSIBLE, History
 
-from distinv import calls
+from distinv import InventoryStore, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.state import side_tables, tables
 
@@ -39,3 +40,18 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         monkeypatch.setattr(side_tables, "BULK_ROWS", 1_000)
         shop.replay(replica)
         assert replica.state_digest() == shop.machine.state_digest()
+
+
+def test_cached_sellable_levels_settle_a_signal_without_a_scan():
+    with InventoryStore() as store:
+        store.execute([calls.put_item("mug"), calls.put_location("back", sellable=False)])
+        store.receive({"mug": 9}, location="back")
+        store.receive({"mug": 7})
+        store.set_thresholds("mug", reorder_point=5)
+        store.put_location("shop")  # This invalidates the item's sum.
+        with patch.object(tables.Tables, "_stock", side_effect=AssertionError):
+            store.ship({"mug": 1})
+        assert not store.list_low_stock()
+        store.put_location("van")
+        store.ship({"mug": 1})
+        assert [row.available for row in store.list_low_stock()] == [5]

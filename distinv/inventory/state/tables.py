@@ -8,6 +8,7 @@ changes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeAlias
 
@@ -37,6 +38,8 @@ FEW_LOCATIONS = 4
 """Up to this many locations, trying each is cheaper than finding out which ones have an item."""
 MANY_LINES = 64
 """From this many lines on, a movement preloads its levels. Ordinary orders have fewer."""
+_CACHED_LOCATIONS_TRIED = 32
+"""Looking for an item in this many caches costs a small part of one database read."""
 _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush. Freeing all of them at once would stall the event
 loop.
@@ -159,10 +162,10 @@ class Tables:
         """Return all locations, sorted by name."""
         return [self._locations[name] for name in sorted(self._locations)]
 
-    def level(self, sku: str, location: str, row: Row | None = None) -> LevelCell:
+    def level(self, sku: str, location: str, row: Row | None = None, hashed: int = 0) -> LevelCell:
         """Return a level's cell, which is all zeros if new. Raises UnknownItem, UnknownLocation.
 
-        Pass the level's `row` if it has just been read.
+        Pass the level's `row` if it has just been read, and its hash if that is known too.
         """
         cell = self._levels.get(location, _NONE).get(sku)
         if cell is not None and cell.item.live and cell.location.live:
@@ -173,7 +176,7 @@ class Tables:
         location_cell = self.location(location)
         if cell is None:
             old = self._old_levels.get(location, _NONE).pop(sku, None)
-            cell = old or self._load_level(item, location_cell, row)
+            cell = old or self._load_level(item, location_cell, row, hashed)
             # Use the cells' strings as keys, so that the command's copies can be freed.
             self._levels.setdefault(location_cell.name, {})[item.sku] = cell
             self._level_count += 1
@@ -189,8 +192,8 @@ class Tables:
         self._items.update(load_item_cells(self.database, unknown))
         cached = self._levels.get(location, _NONE)
         missing = [sku for sku in skus if sku not in cached and self.find_item(sku)]
-        for row, _ in self.database.levels.find_many(missing, location):
-            self.level(row[0], row[1], row)
+        for row, hashed in self.database.levels.find_many(missing, location):
+            self.level(row[0], row[1], row, hashed)
 
     def summed(
         self, lines: tuple[LineRow, ...], default_location: str
@@ -229,12 +232,22 @@ class Tables:
 
         The sum stops as soon as it exceeds `enough`.
         """
+        if enough is not None and (cached := self._cached_sellable(sku)) > enough:
+            return cached
         total = 0
         for location, _, available in self._stock(sku):
             if location.sellable:
                 total += available
                 if enough is not None and total > enough:
                     break
+        return total
+
+    def _cached_sellable(self, sku: str) -> int:
+        """Return a lower bound of `sellable` that needs no database read."""
+        total = 0
+        for name, cells in islice(self._levels.items(), _CACHED_LOCATIONS_TRIED):
+            if sku in cells and name in self._locations and self._locations[name].sellable:
+                total += cells[sku].available
         return total
 
     def possible_locations(self, item: ItemCell) -> dict[str, LocationCell]:
@@ -297,7 +310,9 @@ class Tables:
         self._items[sku] = item_cell(sku, row, self.thresholds.load(sku))
         return database.levels.checked(level)
 
-    def _load_level(self, item: ItemCell, location: LocationCell, row: Row | None) -> LevelCell:
+    def _load_level(
+        self, item: ItemCell, location: LocationCell, row: Row | None, hashed: int
+    ) -> LevelCell:
         """Load a level, using `row` if the caller has already fetched it."""
         cell = LevelCell(item, location)
         cell.waiting = self.backorders.units.get((item.sku, location.name), 0)
@@ -306,7 +321,7 @@ class Tables:
             row = self.database.levels.get(item.sku, location.name)
         if row is not None:
             _, _, cell.on_hand, cell.reserved, cell.committed, cell.version, cell.chain = row
-            cell.contribution = self.database.levels.hash_of(row)
+            cell.contribution = hashed or self.database.levels.hash_of(row)
         return cell
 
     def _load_locations(self) -> None:
