@@ -149,3 +149,34 @@ def test_page_of_an_item_is_as_full_as_in_0_4_0(options, sales, expected):
         for _ in range(sales):
             store.receive({"S0": 1})
         assert len(store.ledger(sku="S0", limit=1_000, **options)) >= expected
+
+
+def test_later_page_of_a_chosen_size_is_as_full_as_in_0_4_0():
+    with InventoryStore(limits=Limits(page_scan_rows=2_000)) as store:
+        units = dict.fromkeys(catalog(store, 140), 1)
+        seq = store.receive(units).seq
+        store.receive(units)
+        first = store.list_levels(at=seq, limit=60)
+        assert len(store.list_levels(at=seq, limit=60, after=first.next)) == 60
+
+
+def test_neighboring_levels_share_their_decoded_lines():
+    with InventoryStore() as store:
+        seq = store.receive(dict.fromkeys(catalog(store, 80), 1)).seq
+        with patch.object(
+            ledger_lines, "_decode_group", wraps=ledger_lines._decode_group
+        ) as decode:
+            assert len(store.list_levels(at=seq)) == 80
+        assert decode.call_count == 10
+
+
+def test_history_decodes_each_small_command_once():
+    with InventoryStore() as store:
+        catalog(store, 1)
+        for _ in range(20):
+            store.receive({"S0": 1})
+        with patch.object(
+            ledger_lines, "_decode_small", wraps=ledger_lines._decode_small
+        ) as decode:
+            assert len(store.ledger(sku="S0")) == 20
+        assert decode.call_count == 20

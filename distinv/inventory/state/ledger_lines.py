@@ -6,6 +6,7 @@ listing proceeds by SKU, so it needs only one section of each row at a time. Wit
 lines stay encoded in small *groups*, which take a fraction of the memory of decoded lines.
 
 The history of a single SKU would not repay the sorting. It searches the bytes of the lines instead.
+A small row, such as an ordinary sale, repays neither, and is simply decoded.
 
 Rows enter the cache through checked reads, and never change, so the cache affects only costs. A
 cost is the equivalent number of scanned rows, each of which takes about a microsecond.
@@ -15,8 +16,8 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator, Sequence
-from itertools import accumulate, count, pairwise, repeat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import accumulate, pairwise
 from operator import itemgetter
 from typing import TypeAlias
 
@@ -29,7 +30,7 @@ from distinv.inventory.state.ledger_blocks import LedgerReader, Row
 from distinv.inventory.state.ledger_cache import SizedCache
 
 _SMALL_ROW_BYTES = 600
-"""A row up to this size, about 20 lines, is not worth dividing."""
+"""A row up to this size, about 20 lines, is decoded whole."""
 _SECTION_LINES = 512
 _GROUP_LINES = 8
 _ROWS_CACHED_BYTES = 6 << 20
@@ -40,6 +41,7 @@ _OBJECT_BYTES = 64
 """Memory that a string in a collection takes apart from its contents."""
 _LOOKUP_COST = 12
 _LINE_COST = 2
+_JOIN_COST = 20
 _SORTED_BYTES_PER_COST = 40
 _JOINED_BYTES_PER_COST = 150
 _SEARCHED_LINES_PER_COST = 50
@@ -61,7 +63,7 @@ class SkuLine(msgspec.Struct, array_like=True, gc=False):
 
 
 class Excerpt(msgspec.Struct, gc=False):
-    """The part of a command that concerns one SKU."""
+    """The part of a command that concerns one SKU, or a group of neighboring SKUs."""
 
     seq: int
     time_us: int
@@ -69,7 +71,7 @@ class Excerpt(msgspec.Struct, gc=False):
     row_lines: int
     """Number of lines in the whole command."""
     lines: list[SkuLine]
-    metadata: dict[int, bytes]
+    metadata: Mapping[int, bytes | msgspec.Raw]
     """The encoded metadata of these lines, by effect."""
 
     def about(self, line: SkuLine) -> Metadata:
@@ -87,6 +89,14 @@ class _EncodedEffect(msgspec.Struct, array_like=True, gc=False):
     lines: list[msgspec.Raw]
 
 
+class _DecodedEffect(msgspec.Struct, array_like=True, gc=False):
+    """Like `_EncodedEffect`, with decoded lines."""
+
+    kind: int
+    about: msgspec.Raw
+    lines: list[LineEffect]
+
+
 class _LineStart(msgspec.Struct, array_like=True, gc=False):
     """The leading field of a `LineEffect`."""
 
@@ -102,9 +112,8 @@ class _Section(msgspec.Struct, gc=False):
     groups: list[bytes]
     metadata: dict[int, bytes]
 
-    def excerpt(self, seq: int, sku: str) -> Excerpt:
-        group = _decode_group(self.groups[bisect_right(self.starts, sku)])
-        lines = [found for found in group if found.line.sku == sku]
+    def group(self, seq: int, sku: str) -> Excerpt:
+        lines = _decode_group(self.groups[bisect_right(self.starts, sku)])
         return Excerpt(seq, self.time_us, self.actor, self.row_lines, lines, self.metadata)
 
     @property
@@ -138,12 +147,13 @@ class _JoinedRow(msgspec.Struct, gc=False):
     effects: list[_JoinedEffect]
 
     def excerpt(self, seq: int, sku: str) -> Excerpt:
-        excerpt = Excerpt(seq, self.time_us, self.actor, row_lines=0, lines=[], metadata={})
+        metadata: dict[int, bytes] = {}
+        excerpt = Excerpt(seq, self.time_us, self.actor, row_lines=0, lines=[], metadata=metadata)
         movements = 0
         for index, effect in enumerate(self.effects):
             for number, line in effect.lines_of(sku):
                 excerpt.lines.append(SkuLine(line, effect.kind, index, movements + number))
-                excerpt.metadata[index] = effect.about
+                metadata[index] = effect.about
             line_count = len(effect.offsets) - 1
             excerpt.row_lines += line_count
             if effect.kind not in NON_MOVING_KINDS:
@@ -159,6 +169,7 @@ _Position: TypeAlias = tuple[int, int]
 _EFFECT = itemgetter(2)
 _encode = msgspec.msgpack.Encoder().encode
 _decode_effects = msgspec.msgpack.Decoder(list[_EncodedEffect]).decode
+_decode_small = msgspec.msgpack.Decoder(list[_DecodedEffect]).decode
 _decode_line = msgspec.msgpack.Decoder(LineEffect).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_LineStart]).decode
 _decode_group = msgspec.msgpack.Decoder(list[SkuLine]).decode
@@ -171,8 +182,8 @@ class LineReader:
     def __init__(self, reader: LedgerReader) -> None:
         self._reader = reader
         self._removed_to = 0
-        self._rows: SizedCache[_Position, _Section | list[str]] = SizedCache(_ROWS_CACHED_BYTES)
-        """A small row's only section, or the SKUs at which a large row's later sections start."""
+        self._rows: SizedCache[_Position, Row | list[str]] = SizedCache(_ROWS_CACHED_BYTES)
+        """A small row, or the SKUs at which a large row's later sections start."""
         self._sections: SizedCache[tuple[_Position, int], _Section] = SizedCache(
             _SECTIONS_CACHED_BYTES
         )
@@ -185,34 +196,60 @@ class LineReader:
         self._removed_to = last_seq
         self._reader = reader
 
-    def excerpt(self, seq: int, sku: str) -> Excerpt | None:
-        """Return a SKU's lines at `seq`, or None if that command is missing or was rejected."""
+    def group(self, seq: int, sku: str) -> Excerpt | None:
+        """Return all lines of a SKU and of some neighbors, which a listing needs next.
+
+        Return None if the command at `seq` is missing or was rejected.
+        """
         if seq <= self._removed_to:
             return None
-        return self._excerpt((seq, 0), sku, lambda: self._reader.row(seq))
+        return self._group((seq, 0), sku, self._reader.row)
 
-    def single_excerpt(self, seq: int, sku: str) -> Excerpt | None:
-        """Like `excerpt`, but faster for a caller that does not go on to the neighboring SKUs."""
+    def excerpt(self, seq: int, sku: str) -> Excerpt | None:
+        """Like `group`, but without the neighbors, which is faster for a single SKU."""
         if seq <= self._removed_to:
             return None
         self.cost += _LOOKUP_COST
         try:
-            row = self._joined.get(seq) or self._join(seq)
-            if row is None:
-                return None
-            excerpt = row.excerpt(seq, sku)
+            joined = self._joined.get(seq)
+            if joined is None:
+                row = self._reader.row(seq)
+                if row is None:
+                    return None
+                _, _, _, body = row
+                if len(body) <= _SMALL_ROW_BYTES:
+                    return self._decoded(row, sku)
+                joined = self._join(row)
+            excerpt = joined.excerpt(seq, sku)
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise _damaged(seq, error) from error
-        self.cost += len(row.effects) + excerpt.row_lines // _SEARCHED_LINES_PER_COST
+        self.cost += len(joined.effects) + excerpt.row_lines // _SEARCHED_LINES_PER_COST
         self.cost += _LINE_COST * len(excerpt.lines)
         return excerpt
 
-    def _join(self, seq: int) -> _JoinedRow | None:
-        row = self._reader.row(seq)
-        if row is None:
-            return None
-        _, time_us, actor, body = row
-        self.cost += len(body) // _JOINED_BYTES_PER_COST
+    def _decoded(self, row: Row, sku: str | None = None) -> Excerpt:
+        """Return a small row's lines of one SKU, or all of them."""
+        seq, time_us, actor, body = row
+        lines = []
+        metadata = {}
+        row_lines = 0
+        movements = 0
+        for index, effect in enumerate(_decode_small(body)):
+            if effect.kind not in KIND_NAMES:
+                raise ValueError(f"it has unknown kind {effect.kind}")
+            metadata[index] = effect.about
+            for number, line in enumerate(effect.lines, movements):
+                if sku is None or line.sku == sku:
+                    lines.append(SkuLine(line, effect.kind, index, number))
+            row_lines += len(effect.lines)
+            if effect.kind not in NON_MOVING_KINDS:
+                movements += len(effect.lines)
+        self.cost += row_lines
+        return Excerpt(seq, time_us, actor, row_lines, lines, metadata)
+
+    def _join(self, row: Row) -> _JoinedRow:
+        seq, time_us, actor, body = row
+        self.cost += _JOIN_COST + len(body) // _JOINED_BYTES_PER_COST
         joined = _JoinedRow(time_us, actor, [])
         size_bytes = len(body)
         for effect in _decode_effects(body):
@@ -225,57 +262,54 @@ class LineReader:
         self._joined.put(seq, joined, size_bytes)
         return joined
 
-    def expiry_excerpt(self, row: tuple[int, int, int, bytes], sku: str) -> Excerpt | None:
-        """Return a SKU's lines in a row of the table `expiries`."""
+    def expiry_group(self, row: tuple[int, int, int, bytes], sku: str) -> Excerpt | None:
+        """Like `group`, for a row of the table `expiries`."""
         seq, number, time_us, body = row
-        return self._excerpt((seq, number), sku, lambda: (seq, time_us, "", body))
+        return self._group((seq, number), sku, lambda seq: (seq, time_us, "", body))
 
-    def _excerpt(
-        self, position: _Position, sku: str, read: Callable[[], Row | None]
+    def _group(
+        self, position: _Position, sku: str, read: Callable[[int], Row | None]
     ) -> Excerpt | None:
         seq, _ = position
         self.cost += _LOOKUP_COST
         try:
-            section = self._cached(position, sku) or self._load(position, read(), sku)
-            if section is None:
+            source = self._cached(position, sku) or self._load(position, read(seq), sku)
+            if source is None:
                 return None
-            excerpt = section.excerpt(seq, sku)
+            if not isinstance(source, _Section):
+                return self._decoded(source)
+            group = source.group(seq, sku)
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise _damaged(seq, error) from error
-        self.cost += _LINE_COST * len(excerpt.lines)
-        return excerpt
+        self.cost += len(group.lines)
+        return group
 
-    def _cached(self, position: _Position, sku: str) -> _Section | None:
+    def _cached(self, position: _Position, sku: str) -> _Section | Row | None:
         known = self._rows.get(position)
         if isinstance(known, list):
             return self._sections.get((position, bisect_right(known, sku)))
         return known
 
-    def _load(self, position: _Position, row: Row | None, sku: str) -> _Section | None:
+    def _load(self, position: _Position, row: Row | None, sku: str) -> _Section | Row | None:
         if row is None:
             return None
+        _, _, _, body = row
+        if len(body) > _SMALL_ROW_BYTES:
+            return self._divide(position, row, sku)
+        self._rows.put(position, row, len(body))
+        return row
+
+    def _divide(self, position: _Position, row: Row, sku: str) -> _Section:
+        """Divide a large row. Build and cache only the section in which the SKU belongs."""
         _, time_us, actor, body = row
         self.cost += len(body) // _SORTED_BYTES_PER_COST
         effects = _decode_effects(body)
-        if len(body) > _SMALL_ROW_BYTES:
-            return self._divide(position, row, effects, sku)
-        lines = _numbered(effects)
-        metadata = _metadata_of(lines, effects)
-        section = _Section(time_us, actor, len(lines), [], [_encode(lines)], metadata)
-        self._rows.put(position, section, _SMALL_ROW_BYTES)
-        return section
-
-    def _divide(
-        self, position: _Position, row: Row, effects: list[_EncodedEffect], sku: str
-    ) -> _Section:
-        """Divide a large row. Build and cache only the section in which the SKU belongs."""
-        _, time_us, actor, _ = row
-        skus, lines = _sorted_by_sku(_numbered(effects))
+        skus, order = _sorted_by_sku(effects)
         starts, sections = _split(skus, _SECTION_LINES)
         self._rows.put(position, starts, sum(map(len, starts)) + _OBJECT_BYTES * len(starts))
 
         number = bisect_right(starts, sku)
-        lines = lines[sections[number]]
+        lines = _numbered(effects, order[sections[number]])
         group_starts, groups = _split(skus[sections[number]], _GROUP_LINES)
         encoded = [_encode(lines[group]) for group in groups]
         metadata = _metadata_of(lines, effects)
@@ -291,24 +325,33 @@ def count_lines(seq: int, body: bytes) -> int:
         raise _damaged(seq, error) from error
 
 
-def _numbered(effects: list[_EncodedEffect]) -> list[_EncodedLine]:
-    lines: list[_EncodedLine] = []
-    movements = 0
-    for index, effect in enumerate(effects):
+def _sorted_by_sku(effects: list[_EncodedEffect]) -> tuple[list[str], list[int]]:
+    """Return the SKUs of all lines, and their indexes in the row. Equal SKUs keep their order."""
+    lines: list[msgspec.Raw] = []
+    for effect in effects:
+        lines += effect.lines
+    skus = [start.sku for start in _decode_starts(_encode(lines))]
+    order = sorted(range(len(skus)), key=skus.__getitem__)
+    return [skus[index] for index in order], order
+
+
+def _numbered(effects: list[_EncodedEffect], indexes: list[int]) -> list[_EncodedLine]:
+    """Return the lines that have these indexes in the row."""
+    lines_before = [0]
+    movements_before = [0]
+    for effect in effects:
         if effect.kind not in KIND_NAMES:
             raise ValueError(f"it has unknown kind {effect.kind}")
-        lines += zip(effect.lines, repeat(effect.kind), repeat(index), count(movements))
-        if effect.kind not in NON_MOVING_KINDS:
-            movements += len(effect.lines)
+        movements = 0 if effect.kind in NON_MOVING_KINDS else len(effect.lines)
+        lines_before.append(lines_before[-1] + len(effect.lines))
+        movements_before.append(movements_before[-1] + movements)
+    lines: list[_EncodedLine] = []
+    for index in indexes:
+        owner = bisect_right(lines_before, index) - 1
+        effect = effects[owner]
+        offset = index - lines_before[owner]
+        lines.append((effect.lines[offset], effect.kind, owner, movements_before[owner] + offset))
     return lines
-
-
-def _sorted_by_sku(lines: list[_EncodedLine]) -> tuple[list[str], list[_EncodedLine]]:
-    """Return the SKU of each line, and the lines. Those of one SKU keep their order."""
-    encoded = _encode([line for line, _, _, _ in lines])
-    skus = [start.sku for start in _decode_starts(encoded)]
-    order = sorted(range(len(skus)), key=skus.__getitem__)
-    return [skus[index] for index in order], [lines[index] for index in order]
 
 
 def _split(skus: list[str], size: int) -> tuple[list[str], list[slice]]:

@@ -27,8 +27,7 @@ Entries: TypeAlias = list[tuple[int, LedgerRow]]
 
 BLOCK_LINES = 6
 """Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
-_FIRST_PAGE_BUDGETS = 3
-_SINGLE_PAGE_BUDGETS = 12
+_FIRST_PAGE_BUDGETS = 2
 _SCAN_SHARE = 4
 """A page whose walk is too long gets its budget divided by this for scanning."""
 
@@ -50,6 +49,8 @@ class ItemHistory:
         self._phase_lines = limits.page_scan_rows
         self._lines_left = self._phase_lines
         self._begun = None if query.after is None else query.after[0]
+        self._excerpts: dict[int, Excerpt] = {}
+        """The commands that the walk has visited for this page, which need no second read."""
         # The walk leaves the cache, so that an error cannot leave half of a step there.
         self._walk = self._ledger.walks.pop(self._key)
         if query.after is None:
@@ -118,7 +119,7 @@ class ItemHistory:
         return _entries_of(self._excerpt(seq))
 
     def _excerpt(self, seq: int) -> Excerpt | None:
-        excerpt = self._ledger.lines.single_excerpt(seq, self._sku)
+        excerpt = self._excerpts.get(seq) or self._ledger.lines.excerpt(seq, self._sku)
         if excerpt is not None:
             self._cover(seq, excerpt.row_lines)
         return excerpt
@@ -137,20 +138,23 @@ class ItemHistory:
     def _reach(self, walk: Walk, seq: int) -> bool:
         """Visit all commands from `seq` on. Return False if the budget does not suffice."""
         self._lines_left = self._phase_lines
+        reader = self._ledger.reader
         while walk.unstarted or walk.next_seq >= seq:
             if self.is_spent:
                 return False
-            before = self._lookup_lines()
+            blocks_before = reader.blocks_read
             if walk.unstarted:
-                location, latest = walk.unstarted.pop()
-                walk.follow(location, self._start_of(location, latest, walk.last))
+                self._start_level(walk)
             else:
                 self._step(walk)
-            self._lines_left -= self._lookup_lines() - before
+            self._lines_left -= (reader.blocks_read - blocks_before) * BLOCK_LINES
         return True
 
-    def _lookup_lines(self) -> int:
-        return self._ledger.reader.blocks_read * BLOCK_LINES + self._ledger.index_cost
+    def _start_level(self, walk: Walk) -> None:
+        cost_before = self._ledger.index_cost
+        location, latest = walk.unstarted.pop()
+        walk.follow(location, self._start_of(location, latest, walk.last))
+        self._lines_left -= self._ledger.index_cost - cost_before
 
     def _start_of(self, location: str, latest: int, last: int) -> int:
         """Return a movement of a level that leads quickly to all those up to `last`."""
@@ -167,6 +171,7 @@ class ItemHistory:
             walk.skip_missing(0 if earlier is None else earlier.seq)
         else:
             walk.visit(excerpt)
+            self._excerpts[excerpt.seq] = excerpt
         return excerpt
 
 
@@ -174,12 +179,10 @@ def _budget_of(query: LedgerQuery, limits: Limits) -> int:
     """Return the cost that a page may have.
 
     Some callers, including released clients, read only the first page and rely on its being full.
-    It therefore gets more, above all if it is smaller than the pages that iterators ask for.
+    It therefore gets more.
     """
     if query.after is not None:
         return limits.page_scan_rows
-    if query.limit < limits.page_rows:
-        return limits.page_scan_rows * _SINGLE_PAGE_BUDGETS
     return limits.page_scan_rows * _FIRST_PAGE_BUDGETS
 
 

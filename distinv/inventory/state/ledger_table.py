@@ -230,11 +230,14 @@ class LedgerTable:
 
     def has_changed(self, sku: str, location: str, seq: int, *, moved: bool) -> bool:
         """Return whether a written command changed a level. With `moved`, only movements count."""
-        excerpt = self.lines.excerpt(seq, sku)
-        if excerpt is None:
+        group = self.lines.group(seq, sku)
+        if group is None:
             return False
-        lines = [found for found in excerpt.lines if found.line.location == location]
-        return any(found.is_movement or not moved for found in lines)
+        for found in group.lines:
+            is_of_level = found.line.sku == sku and found.line.location == location
+            if is_of_level and (found.is_movement or not moved):
+                return True
+        return False
 
     @property
     def read_cost(self) -> int:

@@ -30,19 +30,13 @@ class Walk:
         self._salvaged = salvaged
         self._heads: list[tuple[int, str]] = []
         """A heap with the negated seq that each location visits next."""
+        self.next_seq = 0
+        """The seq to visit next, or 0 at the end. It mirrors the top of the heap."""
         self._found = array("q")
 
     @property
     def size_bytes(self) -> int:
         return _LEVEL_BYTES * self._levels + _SEQ_BYTES * len(self._found)
-
-    @property
-    def next_seq(self) -> int:
-        """The seq to visit next, or 0 at the end."""
-        if not self._heads:
-            return 0
-        negated, _ = self._heads[0]
-        return -negated
 
     def found(self, first: int, last: int) -> Sequence[int]:
         """Return the seqs found so far, from `last` down to `first`."""
@@ -54,6 +48,7 @@ class Walk:
         """Continue a level's chain at `seq`. A chain ends with 0."""
         if seq:
             heappush(self._heads, (-seq, location))
+        self.next_seq = -self._heads[0][0] if self._heads else 0
 
     def visit(self, excerpt: Excerpt) -> None:
         """Follow the links of the command at `next_seq`."""

@@ -11,6 +11,7 @@ movement instead of the last change.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any, TypeAlias
@@ -33,8 +34,8 @@ from distinv.inventory.state.ledger_table import HistoryPosition, LedgerTable
 from distinv.inventory.state.tables import Tables
 
 Key: TypeAlias = tuple[str, str]
-_Lines: TypeAlias = dict[str, list[SkuLine]]
-"""The lines of a SKU in one history row, by location."""
+_Lines: TypeAlias = dict[Key, list[SkuLine]]
+"""Lines of one history row, by level."""
 _ExpiryRow: TypeAlias = tuple[int, int, int, bytes]
 
 _LOOKUP_COST = 10
@@ -54,26 +55,26 @@ _encode = msgspec.msgpack.Encoder().encode
 class _Coverage:
     """How much of the store a page has covered, with each history row counted once and in full.
 
-    Some programs read only one page. Release 0.4.0 ended it when this measure, or a larger one,
-    reached `Limits.page_scan_rows`. A first page must not end sooner, whatever it costs.
+    Some programs read only one page, or stop at a short one. Release 0.4.0 ended a page when this
+    measure, or a larger one, reached `Limits.page_scan_rows`. Only the later pages of the largest
+    size, which iterators ask for, may end sooner.
     """
 
     def __init__(self, ledger: LedgerTable) -> None:
         self._ledger = ledger
         self._seen: set[HistoryPosition] = set()
-        self._rows = -self._lookups()
+        self.rows = -self._lookups()
+        """The measure without the lookups, which the ledger counts."""
 
-    @property
-    def rows(self) -> int:
-        return self._rows + self._lookups()
+    def is_below(self, rows: int) -> bool:
+        return self.rows + self._lookups() < rows
 
-    def add(self, rows: int) -> None:
-        self._rows += rows
-
-    def add_history(self, position: HistoryPosition, excerpt: Excerpt | None) -> None:
-        if excerpt is not None and position not in self._seen:
+    def add_history(self, position: HistoryPosition, group: Excerpt, blocks_read: int = 0) -> None:
+        if position in self._seen:
+            self.rows -= blocks_read * _BLOCK_COST  # Each section reads the row's block again.
+        else:
             self._seen.add(position)
-            self._rows += _LOOKUP_COST + excerpt.row_lines
+            self.rows += _LOOKUP_COST + group.row_lines
 
     def _lookups(self) -> int:
         return self._ledger.reader.blocks_read * _BLOCK_COST + self._ledger.index_cost
@@ -96,10 +97,11 @@ class Past:
         self._position = pin.seq, pin.number
         self._resumed = pin.search
         self._cost = -self._ledger.read_cost
-        self._is_first_page = False
+        self._must_cover = False
         self._coverage = _Coverage(self._ledger)
-        self._commands: dict[tuple[int, str], _Lines] = {}
-        """The lines that have been read, by seq and SKU."""
+        self._commands: defaultdict[int, _Lines] = defaultdict(dict)
+        """The lines that have been read, by seq."""
+        self._looked_up: set[tuple[int, str]] = set()
         self._expiry_rows: dict[int, list[_ExpiryRow]] = {}
 
     def level(self, query: PastLevelQuery) -> PastLevels:
@@ -117,8 +119,8 @@ class Past:
     def page(self, query: PastLevelListQuery, rows: Iterable[tuple[Any, ...]]) -> PastLevels:
         """List the levels in `rows`, which come from the table `levels`."""
         listing = query.listing
-        self._is_first_page = not query.pins
-        if listing.location is not None and self._is_first_page:
+        self._must_cover = not query.pins or listing.limit < self._limits.page_rows
+        if listing.location is not None and not query.pins:
             self._check_location(listing.location)
         listed: list[LevelRow] = []
         items: dict[str, ItemRow] = {}
@@ -127,7 +129,7 @@ class Past:
             if scanned and (len(listed) == listing.limit or room_bytes <= 0 or self._is_spent()):
                 return self._result(listed, done, None, items.values())
             self._cost += _LEVEL_COST
-            self._coverage.add(1)
+            self._coverage.rows += 1
             if listing.location in (None, row[1]):
                 found = self._find(row)
                 if isinstance(found, Search):
@@ -174,7 +176,7 @@ class Past:
         if level.on_hand or level.waiting:
             return True
         self._cost += _LOOKUP_COST
-        self._coverage.add(_LOOKUP_COST)
+        self._coverage.rows += _LOOKUP_COST
         tables = self._tables
         return None not in (tables.find_location(level.location), tables.find_item(level.sku))
 
@@ -197,7 +199,7 @@ class Past:
             waiting = self._tables.backorders.units.get(key)
             return msgspec.structs.replace(level, waiting=waiting) if waiting else level
         self._cost += _SEARCH_COST
-        self._coverage.add(_LOOKUP_COST)
+        self._coverage.rows += _LOOKUP_COST
         resumed = self._resumed
         if resumed is not None and (resumed.sku, resumed.location) == key:
             try:
@@ -206,10 +208,10 @@ class Past:
                 raise InvalidRequest(
                     "`after` must be the `next` cursor of a previous page of this listing."
                 ) from None
-        if self._is_first_page:  # A row that can be skipped must not count towards the coverage.
+        if self._must_cover:  # A row that can be skipped must not count towards the coverage.
             version, chain = self._skip(key, version, chain)
         try:
-            return self._follow(key, version, chain, may_skip=not self._is_first_page)
+            return self._follow(key, version, chain, may_skip=not self._must_cover)
         except _BrokenLink as error:
             raise StoreDamaged(f"the ledger is damaged: {error}") from None
 
@@ -279,14 +281,19 @@ class Past:
             yield lines
 
     def _command(self, key: Key, seq: int) -> list[SkuLine] | None:
-        sku, location = key
         self._cost += _LEVEL_COST
-        self._coverage.add(1)
-        if (seq, sku) not in self._commands:
-            excerpt = self._ledger.lines.excerpt(seq, sku)
-            self._coverage.add_history((seq, 0), excerpt)
-            self._commands[seq, sku] = _by_location(excerpt)
-        return self._commands[seq, sku].get(location)
+        self._coverage.rows += 1
+        known = self._commands[seq]
+        sku, _ = key
+        if key not in known and (seq, sku) not in self._looked_up:
+            self._looked_up.add((seq, sku))
+            reader = self._ledger.reader
+            blocks_before = reader.blocks_read
+            group = self._ledger.lines.group(seq, sku)
+            if group is not None:
+                self._coverage.add_history((seq, 0), group, reader.blocks_read - blocks_before)
+                known.update(_by_level(group))
+        return known.get(key)
 
     def _expiries(
         self, key: Key, seq: int, last: int | None = None, *, reverse: bool = False
@@ -299,13 +306,13 @@ class Past:
             self._cost += 1
             if last is not None and number > last:
                 continue
-            self._coverage.add(1 + len(body) // _BYTES_PER_COST)
+            self._coverage.rows += 1 + len(body) // _BYTES_PER_COST
             if len(body) <= _SEARCHED_BYTES and encoded not in body:
                 self._cost += len(body) // _BYTES_PER_COST
                 continue
-            excerpt = self._ledger.lines.expiry_excerpt(row, sku)
-            if lines := _by_location(excerpt).get(location):
-                self._coverage.add_history((seq, number), excerpt)
+            group = self._ledger.lines.expiry_group(row, sku)
+            if group is not None and (lines := _by_level(group).get(key)):
+                self._coverage.add_history((seq, number), group)
                 yield lines
 
     def _expiries_after(self, seq: int) -> list[_ExpiryRow]:
@@ -317,16 +324,15 @@ class Past:
         return self._expiry_rows[seq]
 
     def _is_spent(self) -> bool:
-        if self._is_first_page and self._coverage.rows < self._limits.page_scan_rows:
+        if self._must_cover and self._coverage.is_below(self._limits.page_scan_rows):
             return False
         return self._cost + self._ledger.read_cost >= self._limits.page_scan_rows
 
 
-def _by_location(excerpt: Excerpt | None) -> _Lines:
+def _by_level(group: Excerpt) -> _Lines:
     lines: _Lines = {}
-    if excerpt is not None:
-        for found in excerpt.lines:
-            lines.setdefault(found.line.location, []).append(found)
+    for found in group.lines:
+        lines.setdefault((found.line.sku, found.line.location), []).append(found)
     return lines
 
 
