@@ -337,14 +337,12 @@ def _sorted_by_sku(effects: list[_EncodedEffect]) -> tuple[list[str], list[int]]
 
 def _numbered(effects: list[_EncodedEffect], indexes: list[int]) -> list[_EncodedLine]:
     """Return the lines that have these indexes in the row."""
-    lines_before = [0]
-    movements_before = [0]
     for effect in effects:
         if effect.kind not in KIND_NAMES:
             raise ValueError(f"it has unknown kind {effect.kind}")
-        movements = 0 if effect.kind in NON_MOVING_KINDS else len(effect.lines)
-        lines_before.append(lines_before[-1] + len(effect.lines))
-        movements_before.append(movements_before[-1] + movements)
+    movements = [0 if effect.kind in NON_MOVING_KINDS else len(effect.lines) for effect in effects]
+    movements_before = list(accumulate(movements, initial=0))
+    lines_before = list(accumulate([len(effect.lines) for effect in effects], initial=0))
     lines: list[_EncodedLine] = []
     for index in indexes:
         owner = bisect_right(lines_before, index) - 1
