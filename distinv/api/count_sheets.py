@@ -8,11 +8,9 @@ Lines are sent in the order of their SKUs. After a failure, one SKU thus says wh
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from hashlib import blake2b
 from typing import Any, NamedTuple, TypeAlias
 from uuid import uuid4
 
@@ -28,11 +26,18 @@ from distinv.api.query_builders import PreparedQuery
 from distinv.api.splitting import is_too_much_work, send_in_parts
 from distinv.api.unused_times import warn_of_unused_times
 from distinv.api.values import Resolution, last_count_lines
-from distinv.errors import DistinvError, IdempotencyKeyReused, OutcomeUnknown, Refused, Rejected
+from distinv.errors import (
+    DistinvError,
+    IdempotencyKeyReused,
+    InvalidRequest,
+    OutcomeUnknown,
+    Refused,
+    Rejected,
+    VersionMismatch,
+)
 from distinv.inventory.protocol.commands import (
     AddToCount,
     Command,
-    Kind,
     LineRow,
     RecordCount,
     parse_session_key,
@@ -40,13 +45,14 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.queries import KeyStatus
 from distinv.inventory.protocol.rejections import Reason, error_of, reason_of, with_reason
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import CountLine
+from distinv.inventory.protocol.split_sheets import LAST_HALF, is_mark, key_of_half, reason_of_mark
+from distinv.model import MAIN, CountLine
 
 _RunQuery: TypeAlias = Callable[[PreparedQuery[Any]], Awaitable[Any]]
 
-_MARK = re.compile("split sheet [0-9a-f]{32}")
 _NEEDS_KEY = (
     "Too much has been booked since then to add these lines in one command. Pass an idempotency "
     "key, so that they can be sent in parts, or send fewer lines at a time."
@@ -55,7 +61,12 @@ _NEEDS_READ = (
     "Too much has been booked since then to record these lines in one command. Use a credential "
     "with the right 'read', so that they can be sent in parts, or send fewer lines at a time."
 )
+_NEEDS_UPGRADE = (
+    "Too much has been booked since then to record these lines in one command. Upgrade the "
+    "servers, so that they can be sent in parts, or send fewer lines at a time."
+)
 _REPEAT = "Repeat the call unchanged to record the whole sheet; nothing is counted twice."
+_INCOMPLETE = f"The sheet was sent in parts, and is not complete. {_REPEAT}"
 
 
 class _Part(NamedTuple):
@@ -76,7 +87,7 @@ class _Part(NamedTuple):
         about = self.operation.about
         if self.key is not None:
             fingerprint = payload_hash(Command((self.operation,)))
-            about = replace(about, reason=f"split sheet {fingerprint.hex()}")
+            about = replace(about, reason=reason_of_mark(fingerprint))
         return _Part(replace(self.operation, lines=self.lines()[:1], about=about), self.key)
 
     def halves(self, mark_seq: int) -> list[_Part]:
@@ -89,7 +100,7 @@ class _Part(NamedTuple):
         middle = len(rest) // 2
         halves = []
         for number, lines in enumerate((rest[:middle], rest[middle:])):
-            key = None if self.key is None else _key_of_half(self.key, mark_seq, number)
+            key = None if self.key is None else key_of_half(self.key, mark_seq, number)
             if lines:
                 halves.append(_Part(replace(self.operation, lines=lines), key))
         return halves
@@ -132,7 +143,7 @@ class _Recording:
         if not self.can_split(self._sheet):
             return False
         if is_too_much_work(rejection):
-            self._check_repeatable(rejection)
+            await self._check_repeatable(rejection)
             await self._check_lines()
         try:
             return await send_in_parts(self, self._sheet, rejection)
@@ -147,16 +158,27 @@ class _Recording:
             return False
         return not isinstance(rejection, IdempotencyKeyReused)  # An earlier attempt may have begun.
 
-    def _check_repeatable(self, rejection: Refused) -> None:
+    async def _check_repeatable(self, rejection: Refused) -> None:
         """Refuse a split that the caller could not safely finish after an interruption."""
         has_key = self._sheet.key is not None
         if not has_key and isinstance(self._sheet.operation, AddToCount):
             message = _NEEDS_KEY  # A repetition would look like a second, equal shelf.
         elif has_key and not _may_read(self._backend):
-            message = _NEEDS_READ  # `resolve` would take the mark for the whole sheet.
+            message = _NEEDS_READ  # The next check is a query.
+        elif has_key and not await self._server_follows_marks():
+            message = _NEEDS_UPGRADE  # `resolve` would take the mark for the whole sheet.
         else:
             return
         raise with_reason(Rejected(message, seq=rejection.seq), *reason_of(rejection)) from None
+
+    async def _server_follows_marks(self) -> bool:
+        """Try a query that came with the same release as the marks."""
+        probe = query_builders.latest_counts([(self._sheet.operation.lines[0].sku, MAIN)])
+        try:
+            await self._backend.query(replace(probe, options={"timeout": self._timeout}))
+        except (InvalidRequest, VersionMismatch):
+            return False
+        return True
 
     async def _check_lines(self) -> None:
         """Raise the rejections that can be foreseen, while nothing is recorded yet."""
@@ -223,16 +245,21 @@ class _Recording:
 async def resolve_parts(backend: Backend, found: Resolution, query: _RunQuery) -> Resolution:
     """Replace a mark, which proves only the first line, with the outcome of the sheet's last part.
 
-    Parts are sent in order, so the last one proves all others. Raises OutcomeUnknown without it.
+    Servers do this themselves since release 0.5, but an older one may answer during an upgrade.
+    Raises OutcomeUnknown if the last part is missing.
     """
-    if not _may_read(backend) or parse_session_key(found.key) is not None:
-        return found  # Only a caller who can read makes a mark, and only with a chosen key.
+    if parse_session_key(found.key) is not None:
+        return found  # A mark has a chosen key.
+    if found.status is KeyStatus.UNKNOWN:
+        raise OutcomeUnknown(_INCOMPLETE, idempotency_key=found.key)
+    if not _may_read(backend):
+        return found
     last = found
     while isinstance(last.outcome, Accepted) and await _is_mark(last.outcome, query):
-        last = await query(query_builders.resolve(_key_of_half(last.key, last.outcome.seq, 1)))
+        key = key_of_half(last.key, last.outcome.seq, LAST_HALF)
+        last = await query(query_builders.resolve(key))
         if last.outcome is None:
-            message = f"The sheet was sent in parts, and is not complete. {_REPEAT}"
-            raise OutcomeUnknown(message, idempotency_key=found.key)
+            raise OutcomeUnknown(_INCOMPLETE, idempotency_key=found.key)
     return evolve(last, key=found.key)
 
 
@@ -241,17 +268,7 @@ async def _is_mark(accepted: Accepted, query: _RunQuery) -> bool:
     if not any(len(stocktake.lines) == 1 for stocktake in accepted.counts):
         return False
     history = await query(query_builders.command_at(accepted.seq))
-    for row in history.rows:
-        for effect in effects_of(row):
-            if effect.kind == Kind.RECORD_COUNT and _MARK.fullmatch(effect.about.reason):
-                return True
-    return False
-
-
-def _key_of_half(key: str, mark_seq: int, number: int) -> str:
-    """Derive the key of half 0 or 1. `key` may have the maximum length, so no suffix fits."""
-    digest = blake2b(key.encode(), digest_size=16).hexdigest()
-    return f"sheet-{digest}-{mark_seq}-{number}"
+    return any(is_mark(effects_of(row)) for row in history.rows)
 
 
 def _may_read(backend: Backend) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from functools import partial
 from itertools import count
+from unittest.mock import AsyncMock
 
 import anyio
 import pytest
@@ -12,6 +13,7 @@ from test_import_count_rule import SKUS, Shop, at
 
 from distinv import (
     IdempotencyKeyReused,
+    InvalidRequest,
     Limits,
     Line,
     OutcomeUnknown,
@@ -139,6 +141,24 @@ def test_rejected_part_says_which_lines_are_recorded(shop):
     assert list(counted(shop)) == ["A", "B", "C"]
 
 
+def test_older_server_gets_no_mark(shop, monkeypatch):
+    monkeypatch.setattr(type(shop._backend), "query", AsyncMock(side_effect=InvalidRequest))
+    with pytest.raises(Rejected, match="Upgrade the servers"):
+        record(shop, idempotency_key="k")
+    assert shop.resolve("k") is None
+
+
+def test_client_follows_the_marks_if_an_older_server_answers(shop, monkeypatch):
+    monkeypatch.setattr("distinv.inventory.state.reading.is_mark", lambda effects: False)
+    before_command(shop, monkeypatch, 6, fail)
+    with pytest.raises(OutcomeUnknown):
+        record(shop, idempotency_key="k")
+    with pytest.raises(OutcomeUnknown, match="not complete"):
+        shop.resolve("k")
+    record(shop, idempotency_key="k")
+    assert shop.resolve("k").seq == shop.get_count(1).version
+
+
 def test_resolving_another_command_reads_no_history(shop, monkeypatch):
     shop.put_item("MUG", idempotency_key="k")
     monkeypatch.delattr(count_sheets.query_builders, "command_at")
@@ -180,7 +200,9 @@ async def test_sheets_on_a_cluster_with_and_without_the_right_to_read(monkeypatc
         before_command(client, monkeypatch, 6, fail)
         with pytest.raises(OutcomeUnknown, match="partly recorded"):
             await send()
-        with pytest.raises(OutcomeUnknown, match="not complete"):
-            await client.resolve("k")
+        for caller in (client, scanner):
+            with pytest.raises(OutcomeUnknown, match="not complete"):
+                await caller.resolve("k")
         assert [line.variance for line in await send()] == [-5] * 8
-        assert (await client.resolve("k")).seq == (await client.get_count(1)).version
+        for caller in (client, scanner):
+            assert (await caller.resolve("k")).seq == (await client.get_count(1)).version

@@ -450,7 +450,7 @@ class KeyStatus(StrEnum):
     DROPPED = "dropped"
     """The command was decided, but its result is no longer stored."""
     UNKNOWN = "unknown"
-    """The session has expired or never existed."""
+    """The session has expired or never existed, or the key is that of a half-sent count sheet."""
 
 
 class Failure(ArrayStruct, frozen=True, tag=1):

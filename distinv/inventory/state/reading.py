@@ -77,6 +77,7 @@ from distinv.inventory.protocol.queries import (
     UnknownNamesQuery,
 )
 from distinv.inventory.protocol.rejections import Reason, error_of, reason_of
+from distinv.inventory.protocol.split_sheets import LAST_HALF, is_mark, key_of_half
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.item_rows import item_row
@@ -169,12 +170,20 @@ class Reader:
         parsed = parse_session_key(query.key)
         if parsed is not None:
             return self._resolve_number(*parsed)
-        row = self._keys.get(query.key, self.time_us)
-        if row is None:
-            return Resolved(self.seq, KeyStatus.ABSENT, 0, b"")
-        record = self._tables.ledger.record(row.seq)
-        if record is None:
-            return Resolved(self.seq, KeyStatus.DROPPED, 0, b"")
+        key = query.key
+        status_if_unused = KeyStatus.ABSENT
+        while True:
+            row = self._keys.get(key, self.time_us)
+            if row is None:
+                return Resolved(self.seq, status_if_unused, 0, b"")
+            record = self._tables.ledger.record(row.seq)
+            if record is None:
+                return Resolved(self.seq, KeyStatus.DROPPED, 0, b"")
+            if not is_mark(record.effects):
+                break
+            # Only the last part of a split count sheet proves that all of it is recorded.
+            key = key_of_half(key, record.seq, LAST_HALF)
+            status_if_unused = KeyStatus.UNKNOWN
         outcome = encode_within(replayed_outcome(record), self._limits.session_results_bytes)
         return Resolved(self.seq, KeyStatus.DECIDED, 0, outcome)
 
