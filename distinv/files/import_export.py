@@ -15,6 +15,7 @@ from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, InvalidSku, PermissionDenied
 from distinv.files.booking.batches import BatchImport
 from distinv.files.booking.importing import RunOptions
+from distinv.files.booking.moved_stock import is_move, overlap_warning, record_move
 from distinv.files.checking.names import lacking_right
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
@@ -61,14 +62,14 @@ async def import_file(
     with closing(job):
         await job.read(locations, run.progress or _no_progress)
         await backend.run_blocking(partial(job.validate, count))
-        report = await _book(backend, job, table, run)
+        report = await _book(backend, job, path, table, run)
     if report.unconfirmed and not run.dry_run:
         _warn_of_guesses(path, table)
     return report
 
 
 async def _book(
-    backend: Backend, job: OrderImport | BatchImport, table: Table, run: RunOptions
+    backend: Backend, job: OrderImport | BatchImport, path: Path, table: Table, run: RunOptions
 ) -> ImportReport:
     """Preview a validated file, book it unless errors or a dry run forbid that, and report.
 
@@ -80,8 +81,13 @@ async def _book(
         await booking.prepare()
         await check_unused_times(backend, table, booking.pending_rows)
         changes = await job.preview.largest_changes(backend)
+        if changes and (warning := await overlap_warning(backend, path, run.kind)):
+            table.notes.append(warning)
         if not run.dry_run and not job.is_stopped:
+            moves_in = await is_move(backend, path, table)
             await booking.send(run.progress or _no_progress, skip=run.on_error == "skip")
+            if moves_in:
+                await record_move(backend)
         return await backend.run_blocking(partial(job.report, changes, dry_run=run.dry_run))
 
 

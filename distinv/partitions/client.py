@@ -288,10 +288,8 @@ class PartitionedBackend(Backend):
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"an idempotency key must not begin with {routing.RESERVED!r}")
         parts = routing.split(operations, len(self._clients), call.receipt_skus)
-        is_single_put = len(parts) == 1 and operations[0].kind == Kind.PUT_ITEM
-        may_confirm = is_single_put and self.layout.unconfirmed
         # A command that needs no check must still not overtake one that is waiting for it.
-        if self._waiting or may_confirm or self.layout.unchecked(parts):
+        if self._waiting or self.layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
             ((number, share),) = parts.items()
@@ -333,9 +331,6 @@ class PartitionedBackend(Backend):
             if waited.cancelled_caught:
                 raise TimedOut
             await self.layout.check(requests, parts, create=create)
-            # With several partitions, one that is down would hold up the sales of the others.
-            if create and len(parts) == 1:
-                await self.layout.confirm(requests, parts)
         except OutcomeUnknown as error:  # Only the layout write is in doubt, not the command.
             raise TimedOut from error
         finally:

@@ -25,7 +25,7 @@ from attrs import evolve
 from distinv.api import calls, query_builders
 from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
-from distinv.inventory.protocol.ownership import CONFIRMED, LAYOUT_SKU, UNCONFIRMED, title_of
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, title_of
 from distinv.model import Item
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.routing import PARTITIONS_MAX
@@ -65,8 +65,6 @@ class LayoutVerifier:
         """
         self._accepted: dict[int, Item] = {}
         """The verified layout records, which all later records must match."""
-        self.unconfirmed: set[int] = set()
-        """The verified partitions whose servers still accept the items of the others."""
 
     def unchecked(self, numbers: Iterable[int]) -> list[int]:
         """Return the partitions whose current cluster has not been verified."""
@@ -100,17 +98,6 @@ class LayoutVerifier:
             if not _is_pending(record):
                 self._accepted[number] = record
                 self._checked[number] = self._clients[number - 1].cluster_id()
-                if record.scale == UNCONFIRMED:
-                    self.unconfirmed.add(number)
-
-    async def confirm(self, requests: Requests, numbers: Iterable[int]) -> None:
-        """Tell those of these partitions that an older client has set up to check ownership."""
-        for number in self.unconfirmed.intersection(numbers):
-            self.unconfirmed.discard(number)
-            version = self._accepted[number].version
-            call = calls.put_item(LAYOUT_SKU, scale=CONFIRMED, if_version=version)
-            with suppress(DistinvError):  # The caller's own command does not depend on this.
-                await requests.call(number, call)
 
     async def _read(self, requests: Requests, number: int) -> Item | None:
         """Return a partition's layout record, or None if it has no items. Raises ConfigError."""
@@ -200,7 +187,6 @@ class LayoutVerifier:
             LAYOUT_SKU,
             name=self._title(number),
             unit=unit,
-            scale=CONFIRMED,
             attributes=self._attributes,
             if_version=if_version,
         )

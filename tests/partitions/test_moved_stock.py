@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -9,19 +10,16 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
-import anyio
 import pytest
-from partitioned_shop import SKUS, UNSOLD, A, B, client_of, memory_clusters, stock, stocked
+from partitioned_shop import SKUS, UNSOLD, A, B, C, client_of, memory_clusters, stock, stocked
 
 from distinv import (
     InvalidSku,
     InventoryStore,
-    OutcomeUnknown,
     PartitionedClient,
-    Unavailable,
     calls,
 )
-from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
@@ -132,6 +130,44 @@ async def test_one_answer_does_not_cover_later_random_ids(tmp_path: Path) -> Non
         assert await shop.available(A) == 9
 
 
+@pytest.mark.parametrize("booked", [["R204817"], ["R204817", "R551093", "R380266"]])
+async def test_higher_random_number_is_no_serial(tmp_path: Path, booked: list[str]) -> None:
+    async with moved(tmp_path) as shop:
+        assert not await asks(shop, tmp_path, *booked, archived_orders="new")
+        assert await asks(shop, tmp_path, "R918342")
+
+
+async def test_move_without_the_items_file(tmp_path: Path) -> None:
+    path = tmp_path / "levels.csv"
+    async with stocked() as (old, _):
+        await old.export(path)
+    async with memory_clusters() as clusters, client_of(clusters) as shop:
+        await shop.import_file(path, kind="set", create=True)
+        await shop.export(path, what="items")
+        assert "barcode" not in path.read_text()
+        for partition in shop.partitions:  # Editing a catalog keeps the label.
+            await partition.export(path, what="items")
+            assert not (await partition.import_file(path, kind="items")).errors
+        assert await asks(shop, tmp_path, "1")
+
+
+@pytest.mark.parametrize("kind", ["orders", "receive", "adjust"])
+async def test_possible_move_only_warns(tmp_path: Path, kind: str) -> None:
+    def warns(reference: str, written_s: int) -> bool:
+        path.write_text(f"reference,sku,quantity,reason\n{reference},{A},1,other\n")
+        os.utime(path, (written_s, written_s))
+        report = store.import_file(path, kind=kind)
+        assert report.applied == 1
+        return any("count twice" in note for note in report.notes)
+
+    path = tmp_path / "file.csv"
+    path.write_text(f"sku,on_hand\n{A},10\n")
+    with InventoryStore(":memory:") as store:
+        store.import_file(path, kind="set")
+        assert warns("1", written_s=0)
+        assert not warns("2", written_s=2**32)
+
+
 @pytest.mark.parametrize("imports_items", [False, True])
 async def test_new_shop_is_not_asked(tmp_path: Path, imports_items: bool) -> None:
     path = tmp_path / "list.csv"
@@ -147,38 +183,27 @@ async def test_new_shop_is_not_asked(tmp_path: Path, imports_items: bool) -> Non
         assert await shop.available(A) == 9
 
 
-async def test_record_of_an_older_client_applies_once_it_is_confirmed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_merged", [False, True])
+async def test_record_of_an_older_release_applies_unless_items_were_merged(
+    tmp_path: Path, is_merged: bool
+) -> None:
     path = tmp_path / "stock.csv"
-    path.write_text("sku,on_hand\n" + "".join(f"{sku},1\n" for sku in SKUS))
-    async with stocked() as (shop, clusters):
-        first = shop.partition(A)
-        await first.put_item(LAYOUT_SKU, scale=UNCONFIRMED)
-        assert (await first.import_file(path, kind="set", create=True)).errors
-        await first.put_item(B)  # Now it looks like a former partition.
-        assert not (await first.import_file(path, kind="set", create=True, dry_run=True)).errors
-        await first.delete_item(B)
-        async with client_of(clusters) as upgraded:
-            await upgraded.available(A)
-            await upgraded.put_item(A)
+    path.write_text(f"sku,on_hand\n{A},1\n{C},1\n")
+    with InventoryStore(":memory:") as store:
+        store.put_item(B if is_merged else A)
+        store.put_item(LAYOUT_SKU, name="partition 1 of 3")
+        assert bool(store.import_file(path, kind="set", create=True).errors) != is_merged
+        if not is_merged:
+            with pytest.raises(InvalidSku, match="delete the item 'distinv:partition'"):
+                store.put_item(C)
+
+
+async def test_ownership_does_not_depend_on_what_has_been_written() -> None:
+    with InventoryStore(":memory:") as store:
+        record = calls.put_item(LAYOUT_SKU, name="partition 1 of 3")
+        store.execute([calls.put_item(B), record, calls.put_item(C)])
         with pytest.raises(InvalidSku):
-            await first.put_item(B)
-
-
-async def test_confirming_a_partition_that_is_down_does_not_delay_the_others() -> None:
-    async def rename_both() -> None:
-        with pytest.raises((Unavailable, OutcomeUnknown)):
-            await upgraded.execute([calls.put_item(sku, name="Mug") for sku in (A, B)], timeout=5)
-
-    async with stocked() as (shop, clusters):
-        for partition in shop.partitions:
-            await partition.put_item(LAYOUT_SKU, scale=UNCONFIRMED)
-        down = clusters[shop.partitions.index(shop.partition(A))]
-        async with client_of(clusters) as upgraded, anyio.create_task_group() as group:
-            await upgraded.levels([A, B])
-            down.cut(*down.servers)
-            group.start_soon(rename_both)
-            await anyio.wait_all_tasks_blocked()
-            assert await upgraded.purchase({B: 1}, timeout=2)
+            store.execute([calls.delete_item(B), calls.delete_item(C), calls.put_item(B)])
 
 
 async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

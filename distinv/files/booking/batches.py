@@ -48,7 +48,6 @@ from distinv.files.booking.importing import (
     in_parts,
 )
 from distinv.files.booking.marks import SPLIT, note_of_import, note_of_unkeyed_row
-from distinv.files.booking.moved_items import record_move
 from distinv.files.booking.pacing import Pacing
 from distinv.files.booking.reimport import without_booked
 from distinv.files.booking.tally import WITH_A_TOTAL
@@ -295,8 +294,6 @@ class BatchImport(Import):
                 await self._use_up_key(batch)
         while in_flight:
             await self._complete_oldest(in_flight, show)
-        if self.kind.name == "items" and self._backend.is_partitioned:
-            await record_move(self._backend, self._table)
 
     def _must_wait_for(self, in_flight: Sequence[_InFlight], in_flight_max: int) -> bool:
         """Return whether a batch must complete before the next one can be sent."""

@@ -24,7 +24,7 @@ from distinv.files.reading.cell_formats import clean, describe_damage, folded, i
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED, other_owner
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, SAMPLE_ITEMS, is_left_over, other_owner
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Answer, Location, Question
 
@@ -91,7 +91,7 @@ class Names:
         lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
         self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
         await self._find_partition(backend)
-        await scan_items(backend, self._note_similar, self._note_foreign, lookup.note)
+        await scan_items(backend, self._note_similar, lookup.note)
         self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
 
     def _note_known(self, items: Iterable[ItemRow]) -> None:
@@ -124,16 +124,11 @@ class Names:
         if backend.is_partitioned or not self.creates or LAYOUT_SKU in self.items:
             return
         items, _ = await backend.query(query_builders.item_rows(LAYOUT_SKU, None, 1))
-        if items and items[0].sku == LAYOUT_SKU:
-            self._partition = items[0]
-
-    def _note_foreign(self, items: Iterable[ItemRow]) -> None:
-        """Disregard an unconfirmed record if foreign items suggest that it is only left over."""
-        record = self._partition
-        if record is None or record.scale != UNCONFIRMED:
+        if not items or items[0].sku != LAYOUT_SKU:
             return
-        if any(other_owner(item.sku, record) for item in items):
-            self._partition = None
+        sample, _ = await backend.query(query_builders.item_rows("", None, SAMPLE_ITEMS))
+        if not is_left_over(items[0], [item.sku for item in sample]):
+            self._partition = items[0]
 
     def existing_skus(self) -> dict[str, str]:
         """Return the SKU that each new code certainly stands for, so that it can be replaced.

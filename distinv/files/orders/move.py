@@ -1,10 +1,10 @@
 """Tell which orders may have been booked before the stock was moved into partitions.
 
-The move leaves the ledger behind. It is recognized by its steps: an import of exported items, and
-then a `set` import as the first booking.
+The move leaves the ledger behind. See `moved_stock` for how it is recognized.
 
 An order is new if it is dated after the move. Where no date decides, it is new if its number is
 above all those of an earlier import, whose orders were new by their dates or by the user's answer.
+Those numbers must be close together, because a random id can be higher by chance.
 """
 
 from __future__ import annotations
@@ -12,23 +12,25 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from functools import partial
+from itertools import pairwise, starmap
+from statistics import median_high
 from typing import NamedTuple
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.booking.marks import looks_marked
-from distinv.files.booking.moved_items import was_moved
+from distinv.files.booking.moved_stock import SALES, is_from_stock_list, was_moved
 from distinv.files.booking.senders import Senders
 from distinv.files.orders.order import Order
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
-from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.model import LedgerEntry
 
 _NUMBER = re.compile(r"[0-9]{1,100}")
-_SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
+_STEP_MAX = 100
+"""Largest usual step between serial numbers. An export may omit most of a shop's orders."""
 _PAGES_MAX = 100
 """Maximum number of ledger pages to search for earlier imports. Beyond that, the import asks."""
 
@@ -48,18 +50,51 @@ class _Serial(NamedTuple):
         return cls(_NUMBER.sub("0", reference), tuple(map(int, numbers)))
 
 
+def _step(lower: tuple[int, ...], higher: tuple[int, ...]) -> int:
+    """Return the difference in the first number that differs, since later ones may start again."""
+    for before, after in zip(lower, higher, strict=True):
+        if before != after:
+            return after - before
+    return 0
+
+
+class _Run:
+    """The positions that one import has booked in one series."""
+
+    def __init__(self) -> None:
+        self._positions: set[tuple[int, ...]] = set()
+        self._highest: tuple[int, ...] = ()
+        self._usual_step: int | None = None
+        """The median step between the positions, or None if it must be computed again."""
+
+    def add(self, position: tuple[int, ...]) -> None:
+        self._positions.add(position)
+        self._highest = max(self._highest, position)
+        self._usual_step = None
+
+    def leads_to(self, position: tuple[int, ...]) -> bool:
+        """Return whether these are serial numbers, which `position` continues."""
+        if position < self._highest:
+            return False
+        if len(self._positions) == 1:
+            return _step(self._highest, position) <= _STEP_MAX
+        if self._usual_step is None:
+            self._usual_step = median_high(starmap(_step, pairwise(sorted(self._positions))))
+        return self._usual_step <= _STEP_MAX
+
+
 class Move:
     """The move with which a partitioned inventory began."""
 
     def __init__(self, time_us: int) -> None:
         self.time_us = time_us
-        self._highest: dict[str, dict[str, tuple[int, ...]]] = {}
-        """The highest position that has been booked, by series and import id."""
+        self._runs: dict[str, dict[str, _Run]] = {}
+        """The positions that have been booked, by series and import id."""
 
     @classmethod
     async def find(cls, backend: Backend, first: LedgerEntry) -> Move | None:
         """Return the move that booked the ledger's first entry, or None if there was no move."""
-        if first.kind != "set_on_hand" or not looks_marked(first.note or ""):
+        if not is_from_stock_list(first):
             return None
         if not await was_moved(backend):
             return None
@@ -104,21 +139,21 @@ class Move:
         """Record an entry's number if an import of orders has sold it."""
         if not entry.reference or not entry.note or not looks_marked(entry.note):
             return
-        if entry.kind not in _SALES:
+        if entry.kind not in SALES:
             return  # A return can have the number of a sale before the move.
         sender = await senders.of(entry)
         if not sender.writes_marks:
             return
         import_id = sender.mark_of(Metadata(note=entry.note), is_sale=True).import_id
         serial = _Serial.of(entry.reference)
-        highest = self._highest.setdefault(serial.series, {})
-        highest[import_id] = max(highest.get(import_id, ()), serial.position)
+        by_import = self._runs.setdefault(serial.series, {})
+        by_import.setdefault(import_id, _Run()).add(serial.position)
 
     def _is_numbered_later(self, serial: _Serial) -> bool:
         if not serial.position:
             return False
-        by_import = self._highest.get(serial.series, {})
-        return any(serial.position >= highest for highest in by_import.values())
+        by_import = self._runs.get(serial.series, {})
+        return any(run.leads_to(serial.position) for run in by_import.values())
 
     def _is_dated_later(self, row: ImportRow) -> bool | None:
         """Return whether a row is dated after the move, or None if its date leaves that open."""

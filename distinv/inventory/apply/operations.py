@@ -37,7 +37,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
-from distinv.inventory.protocol.ownership import LAYOUT_SKU, UNCONFIRMED, other_owner
+from distinv.inventory.protocol.ownership import LAYOUT_SKU, is_left_over, other_owner
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -209,12 +209,16 @@ def _check_ownership(transaction: Transaction, sku: str) -> None:
     """Reject a new item that belongs to another partition, where its stock is kept and sold."""
     if transaction.protocol < Since.OWNED_ITEMS:
         return
-    record = transaction.tables.layout_record()
-    if record is None or record.scale == UNCONFIRMED:
+    tables = transaction.tables
+    record = tables.layout_record()
+    if record is None or tables.left_over_at == transaction.seq:
         return
     owner = other_owner(sku, record.row())
-    if owner is not None:
+    if owner is None:
+        return
+    if not is_left_over(record.row(), tables.sorted_skus()):
         raise OperationRejected(Reason.OTHER_PARTITION, sku, owner)
+    tables.left_over_at = transaction.seq
 
 
 def _change_unit(

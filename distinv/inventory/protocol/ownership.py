@@ -7,20 +7,17 @@ The hash and the record's name must never change, because stored data depends on
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from hashlib import sha256
+from itertools import islice
 
 from distinv.inventory.protocol.outcomes import ItemRow
 
 LAYOUT_SKU = "distinv:partition"
 """SKU of the item that holds a partition's layout record."""
 
-# The record's state is kept in its `scale`, which older clients neither check nor set.
-UNCONFIRMED = 0
-"""A release up to 0.4 wrote the record, so it may be left over in what is now a single cluster."""
-CONFIRMED = 1
-"""A later client has used the cluster as a partition."""
-MOVED = 2
-"""Like `CONFIRMED`, and the inventory began with the exported items of another."""
+SAMPLE_ITEMS = 64
+"""Number of items that `is_left_over` examines. It bounds the work, and must never change."""
 
 _TITLE = re.compile(r"partition (?P<number>[1-9][0-9]?) of (?P<count>[1-9][0-9]?)")
 
@@ -45,3 +42,12 @@ def other_owner(sku: str, record: ItemRow) -> int | None:
         return None
     owner = owner_of(sku, int(title["count"]))
     return None if owner == int(title["number"]) else owner
+
+
+def is_left_over(record: ItemRow, sorted_skus: Iterable[str]) -> bool:
+    """Return whether a cluster's items show that it is no partition, despite its record.
+
+    Up to release 0.4, merging the exports of partitions copied a record along with the items. At
+    least half of such a cluster's items are foreign, so the first few are enough to tell.
+    """
+    return any(other_owner(sku, record) for sku in islice(sorted_skus, SAMPLE_ITEMS))

@@ -8,6 +8,7 @@ changes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeAlias
@@ -101,6 +102,8 @@ class Tables:
         self._dirty_levels: list[LevelCell] = []
         self._new_levels: dict[str, dict[str, LevelCell]] = {}
         """The levels that have received stock but have no row yet, by SKU and location."""
+        self.left_over_at: int | None = None
+        """Seq of the command that last found the layout record left over, so that it looks once."""
         self._repeats = 0
         """Number of changes to levels that were already dirty."""
         self._reads_since = -1
@@ -134,6 +137,14 @@ class Tables:
     def layout_record(self) -> ItemCell | None:
         """Return the partition's record. Its absence is cached too, because each new item asks."""
         return self._items.setdefault(LAYOUT_SKU, self.find_item(LAYOUT_SKU))
+
+    def sorted_skus(self) -> Iterator[str]:
+        """Iterate over the SKUs of all items, whether or not their changes have been written."""
+        self.begin_reads()
+        dirty = self._dirty_items
+        written = (row[0] for row in self.database.items.scan() if row[0] not in dirty)
+        unwritten = (sku for sku in sorted(dirty) if dirty[sku].live)
+        yield from merge(written, unwritten)
 
     def item(self, sku: str) -> ItemCell:
         """Return an item's cell, or raise UnknownItem."""
