@@ -81,7 +81,7 @@ async def _book(
         await booking.prepare()
         await check_unused_times(backend, table, booking.pending_rows)
         changes = await job.preview.largest_changes(backend)
-        if changes and (warning := await overlap_warning(backend, path, run.kind)):
+        if warning := await overlap_warning(backend, path, run.kind, booking.pending_rows()):
             table.notes.append(warning)
         if not run.dry_run and not job.is_stopped:
             moves_in = await is_move(backend, path, table)

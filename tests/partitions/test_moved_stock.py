@@ -153,8 +153,10 @@ async def test_move_without_the_items_file(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", ["orders", "receive", "adjust"])
 async def test_possible_move_only_warns(tmp_path: Path, kind: str) -> None:
-    def warns(reference: str, written_s: int) -> bool:
-        path.write_text(f"reference,sku,quantity,reason\n{reference},{A},1,other\n")
+    def warns(reference: str, written_s: int, at: str = "") -> bool:
+        path.write_text(
+            f"reference,sku,quantity,reason,occurred_at\n{reference},{A},1,other,{at}\n"
+        )
         os.utime(path, (written_s, written_s))
         report = store.import_file(path, kind=kind)
         assert report.applied == 1
@@ -166,6 +168,8 @@ async def test_possible_move_only_warns(tmp_path: Path, kind: str) -> None:
         store.import_file(path, kind="set")
         assert warns("1", written_s=0)
         assert not warns("2", written_s=2**32)
+        (first,) = store.ledger(limit=1)
+        assert warns("3", written_s=2**32, at=(first.at - timedelta(days=1)).isoformat())
 
 
 @pytest.mark.parametrize("imports_items", [False, True])

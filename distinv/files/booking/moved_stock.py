@@ -7,16 +7,19 @@ Without that record, an opening stock list may be either, and later imports can 
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
 from distinv._util.messages import Message
 from distinv.api import calls, query_builders
+from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem, VersionMismatch
 from distinv.files.booking.marks import looks_marked
 from distinv.files.export.exporting import COLUMNS
+from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
@@ -80,7 +83,9 @@ def is_from_stock_list(entry: LedgerEntry) -> bool:
     return entry.kind == "set_on_hand" and looks_marked(entry.note or "")
 
 
-async def overlap_warning(backend: Backend, path: Path, kind: str) -> Message | None:
+async def overlap_warning(
+    backend: Backend, path: Path, kind: str, rows: Iterable[ImportRow]
+) -> Message | None:
     """Return a warning if the opening stock list may already contain a file's movements."""
     if kind not in ("orders", "receive", "adjust"):
         return None
@@ -91,17 +96,30 @@ async def overlap_warning(backend: Backend, path: Path, kind: str) -> Message | 
     recent = await _entries(backend, _RECENT_ENTRIES, newest_first=True)
     if any(entry.at > opened_at + _FIRST_DAYS for entry in recent):
         return None
-    if kind == "orders":  # Exports of orders overlap, so a new file can have old lines.
-        if any(map(_is_imported_sale, recent)):
-            return None
-        if backend.is_partitioned and await was_moved(backend):
-            return None  # The import asks instead.
-    elif not await backend.run_blocking(lambda: _is_older(path, opened_at.timestamp())):
+    if kind == "orders" and backend.is_partitioned and await was_moved(backend):
+        return None  # The import asks instead.
+    may_overlap = await backend.run_blocking(lambda: _is_dated_before(rows, time_us_of(opened_at)))
+    if may_overlap is None:
+        if kind == "orders":  # Exports of orders overlap, so a new file can have old lines.
+            may_overlap = not any(map(_is_imported_sale, recent))
+        else:
+            may_overlap = await backend.run_blocking(lambda: _is_older(path, opened_at.timestamp()))
+    if not may_overlap:
         return None
     return Message(
         "this inventory began with an imported stock list; if that list already included lines "
-        "of this file, they count twice"
+        "of this file, they may count twice"
     )
+
+
+def _is_dated_before(rows: Iterable[ImportRow], time_us: int) -> bool | None:
+    """Return whether a row occurred before this time. Give up with None at an undated row."""
+    for row in rows:
+        if row.about.occurred_at_us is None:
+            return None
+        if row.about.occurred_at_us < time_us:
+            return True
+    return False
 
 
 def _is_imported_sale(entry: LedgerEntry) -> bool:
