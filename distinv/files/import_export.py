@@ -15,7 +15,7 @@ from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, InvalidSku, PermissionDenied
 from distinv.files.booking.batches import BatchImport
 from distinv.files.booking.importing import RunOptions
-from distinv.files.booking.moved_stock import is_move, overlap_warning, record_move
+from distinv.files.booking.moved_stock import LEAVES_HISTORY, is_move, record_move
 from distinv.files.checking.names import lacking_right
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
@@ -81,14 +81,16 @@ async def _book(
         await booking.prepare()
         await check_unused_times(backend, table, booking.pending_rows)
         changes = await job.preview.largest_changes(backend)
-        if warning := await overlap_warning(backend, path, run.kind, booking.pending_rows()):
-            table.notes.append(warning)
-        if not run.dry_run and not job.is_stopped:
-            moves_in = await is_move(backend, path, table)
+        moves_in = await is_move(backend, path, table)
+        if moves_in and run.kind == "set":
+            table.notes.append(LEAVES_HISTORY)
+        may_send = not run.dry_run and not job.is_stopped
+        if may_send:
             await booking.send(run.progress or _no_progress, skip=run.on_error == "skip")
-            if moves_in:
-                await record_move(backend)
-        return await backend.run_blocking(partial(job.report, changes, dry_run=run.dry_run))
+        report = await backend.run_blocking(partial(job.report, changes, dry_run=run.dry_run))
+        if may_send and moves_in:
+            await record_move(backend, table, report)
+        return report
 
 
 def _no_progress(done: int, total: int) -> None:

@@ -14,6 +14,7 @@ import pytest
 from partitioned_shop import SKUS, UNSOLD, A, B, C, client_of, memory_clusters, stock, stocked
 
 from distinv import (
+    ImportReport,
     InvalidSku,
     InventoryStore,
     PartitionedClient,
@@ -151,25 +152,33 @@ async def test_move_without_the_items_file(tmp_path: Path) -> None:
         assert await asks(shop, tmp_path, "1")
 
 
-@pytest.mark.parametrize("kind", ["orders", "receive", "adjust"])
-async def test_possible_move_only_warns(tmp_path: Path, kind: str) -> None:
-    def warns(reference: str, written_s: int, at: str = "") -> bool:
-        path.write_text(
-            f"reference,sku,quantity,reason,occurred_at\n{reference},{A},1,other,{at}\n"
-        )
-        os.utime(path, (written_s, written_s))
-        report = store.import_file(path, kind=kind)
-        assert report.applied == 1
-        return any("count twice" in note for note in report.notes)
+def warns(report: ImportReport) -> bool:
+    return any("count twice" in note for note in report.notes)
 
+
+async def test_only_the_import_that_moves_stock_warns(tmp_path: Path) -> None:
+    path = tmp_path / "levels.csv"
+    with InventoryStore(":memory:") as old, InventoryStore(":memory:") as new:
+        old.put_item(A)
+        old.receive({A: 10})
+        old.export(path)
+        assert not warns(old.import_file(path, kind="set"))
+        assert warns(new.import_file(path, kind="set", dry_run=True))
+        assert warns(new.import_file(path, kind="set"))
+        assert not warns(new.import_file(path, kind="set"))
+
+
+@pytest.mark.parametrize("kind", ["orders", "receive", "adjust"])
+async def test_new_shop_is_not_warned(tmp_path: Path, kind: str) -> None:
     path = tmp_path / "file.csv"
     path.write_text(f"sku,on_hand\n{A},10\n")
     with InventoryStore(":memory:") as store:
-        store.import_file(path, kind="set")
-        assert warns("1", written_s=0)
-        assert not warns("2", written_s=2**32)
-        (first,) = store.ledger(limit=1)
-        assert warns("3", written_s=2**32, at=(first.at - timedelta(days=1)).isoformat())
+        assert not warns(store.import_file(path, kind="set"))
+        path.write_text(f"reference,sku,quantity,reason\n1,{A},1,other\n")
+        os.utime(path, (0, 0))
+        report = store.import_file(path, kind=kind)
+        assert report.applied == 1
+        assert not warns(report)
 
 
 @pytest.mark.parametrize("imports_items", [False, True])
@@ -179,6 +188,8 @@ async def test_new_shop_is_not_asked(tmp_path: Path, imports_items: bool) -> Non
         if imports_items:
             path.write_text(f"sku,name\n{A},Mug\n{B},Tea\n")
             await shop.import_file(path, kind="items")
+            await shop.export(path, what="items")
+            await shop.import_file(path, kind="items")  # It edits its catalog before it has stock.
         path.write_text(f"sku,on_hand\n{A},10\n{B},10\n")
         await shop.import_file(path, kind="set")
         await shop.export(path, what="items")

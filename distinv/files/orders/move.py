@@ -20,14 +20,16 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.booking.marks import looks_marked
-from distinv.files.booking.moved_stock import SALES, is_from_stock_list, was_moved
+from distinv.files.booking.moved_stock import was_moved
 from distinv.files.booking.senders import Senders
 from distinv.files.orders.order import Order
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.model import LedgerEntry
 
+_SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 _NUMBER = re.compile(r"[0-9]{1,100}")
 _STEP_MAX = 100
 """Largest usual step between serial numbers. An export may omit most of a shop's orders."""
@@ -94,7 +96,7 @@ class Move:
     @classmethod
     async def find(cls, backend: Backend, first: LedgerEntry) -> Move | None:
         """Return the move that booked the ledger's first entry, or None if there was no move."""
-        if not is_from_stock_list(first):
+        if first.kind != "set_on_hand" or not looks_marked(first.note or ""):
             return None
         if not await was_moved(backend):
             return None
@@ -139,7 +141,7 @@ class Move:
         """Record an entry's number if an import of orders has sold it."""
         if not entry.reference or not entry.note or not looks_marked(entry.note):
             return
-        if entry.kind not in SALES:
+        if entry.kind not in _SALES:
             return  # A return can have the number of a sale before the move.
         sender = await senders.of(entry)
         if not sender.writes_marks:

@@ -211,14 +211,14 @@ def _check_ownership(transaction: Transaction, sku: str) -> None:
         return
     tables = transaction.tables
     record = tables.layout_record()
-    if record is None or tables.left_over_at == transaction.seq:
+    if record is None or transaction.accepts_foreign_items:
         return
     owner = other_owner(sku, record.row())
     if owner is None:
         return
     if not is_left_over(record.row(), tables.sorted_skus()):
         raise OperationRejected(Reason.OTHER_PARTITION, sku, owner)
-    tables.left_over_at = transaction.seq
+    transaction.accepts_foreign_items = True
 
 
 def _change_unit(

@@ -78,6 +78,8 @@ class Transaction(msgspec.Struct):
     """The `Timeline` of a command that has read the history."""
     optional_timeline: object = None
     """The `Timeline` for the reads that the command can do without. See `Timeline.optional`."""
+    accepts_foreign_items: bool = False
+    """Whether the command has found the layout record left over, so that it looks only once."""
 
     def undo(self) -> None:
         """Roll back every operation applied so far."""

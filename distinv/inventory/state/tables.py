@@ -102,8 +102,6 @@ class Tables:
         self._dirty_levels: list[LevelCell] = []
         self._new_levels: dict[str, dict[str, LevelCell]] = {}
         """The levels that have received stock but have no row yet, by SKU and location."""
-        self.left_over_at: int | None = None
-        """Seq of the command that last found the layout record left over, so that it looks once."""
         self._repeats = 0
         """Number of changes to levels that were already dirty."""
         self._reads_since = -1
