@@ -1,10 +1,10 @@
-"""A checkout: reserve, commit, pay, and ship in two parcels. Start node.py, then run:
+"""One attempt at a checkout: reserve, pay, and ship in two parcels. Start node.py, then run:
 
-    python checkout.py order-5
-    python checkout.py order-6 --decline
+    python checkout.py order-5 --decline
+    python checkout.py order-5 --attempt 2
 
-The first run receives 100 lamps and 100 bulbs. Every step has an idempotency key, so a checkout
-that was interrupted can be run again.
+The first run receives 100 lamps and 100 bulbs. An interrupted attempt can be run again. Start the
+next one only after a decline: django_shop/checkout.py enforces that with an orders table.
 """
 
 import argparse
@@ -15,6 +15,7 @@ from distinv import DistinvError, Reservation
 from distinv.sync import InventoryClient
 
 CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+BASKET = {"LAMP": 2, "BULB": 6}
 
 
 def show(step: str, reservation: Reservation) -> None:
@@ -22,36 +23,30 @@ def show(step: str, reservation: Reservation) -> None:
     print(f"{step}: the order is {reservation.state}, shipped so far: {shipped}")
 
 
-def check_out(inventory: InventoryClient, order: str, declined: bool) -> None:
-    # All lines are reserved or none. If the customer leaves, they are released after ten minutes.
-    basket = {"LAMP": 2, "BULB": 6}
-    cart = inventory.reserve(basket, ttl=600, reference=order, idempotency_key=f"{order}/reserve")
-    show("reserve", cart)
-    if cart.state not in ("held", "committed"):  # An earlier run has ended this order.
+def check_out(inventory: InventoryClient, order: str, declined: bool, attempt: int) -> None:
+    # The key is the attempt, and the reference is the order. A committed reservation cannot expire.
+    key = f"{order}/attempt-{attempt}"
+    goods = inventory.reserve(BASKET, commit=True, reference=order, idempotency_key=key)
+    show("reserve", goods)
+    if goods.state != "committed":  # Another run has ended this attempt.
         return
 
-    # Commit before capturing the payment, so that the goods cannot expire once they are paid for.
-    cart = inventory.commit(cart, idempotency_key=f"{order}/commit")
-    show("commit", cart)
-    if cart.state != "committed":  # A concurrent run has ended this order.
-        return
-
-    # Call your payment provider here, with an idempotency key so that all runs get one answer.
-    if declined and not cart.fulfilled:  # An order that is partly shipped has been paid.
-        show("release", inventory.release(cart, idempotency_key=f"{order}/release"))
+    # Call your payment provider here, with the same key, so that all runs get one answer.
+    if declined and not goods.fulfilled:  # An order that is partly shipped has been paid.
+        show("release", inventory.release(goods, idempotency_key=f"{key}/release"))
         return
 
     # The first parcel has a part of the order. Without lines, `fulfill` ships all the rest.
-    show("parcel 1", inventory.fulfill(cart, {"BULB": 4}, idempotency_key=f"{order}/parcel-1"))
-    show("parcel 2", inventory.fulfill(cart, idempotency_key=f"{order}/parcel-2"))
+    show("parcel 1", inventory.fulfill(goods, {"BULB": 4}, idempotency_key=f"{key}/parcel-1"))
+    show("parcel 2", inventory.fulfill(goods, idempotency_key=f"{key}/parcel-2"))
 
 
-def main(order: str, declined: bool) -> None:
+def main(order: str, declined: bool, attempt: int = 1) -> None:
     with InventoryClient(CLUSTER, name="checkout") as inventory:
         inventory.put_item("LAMP")
         inventory.put_item("BULB")
         inventory.receive({"LAMP": 100, "BULB": 100}, idempotency_key="first-lamps")
-        check_out(inventory, order, declined)
+        check_out(inventory, order, declined, attempt)
         print(f"{inventory.available('LAMP')} lamps are left")
 
 
@@ -59,8 +54,9 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Reserve an order, and ship it in two parcels.")
     parser.add_argument("order", help="order number")
     parser.add_argument("--decline", action="store_true", help="let the payment fail")
+    parser.add_argument("--attempt", type=int, default=1, help="number of this attempt to pay")
     options = parser.parse_args()
     try:
-        main(options.order, options.decline)
+        main(options.order, options.decline, options.attempt)
     except DistinvError as error:
         sys.exit(str(error))

@@ -158,8 +158,15 @@ def test_recipe_takes_effect_once(recipe):
             assert stock(store) == expected, f"cancelled before request {step}"
 
 
+def test_second_attempt_at_a_declined_checkout_ships_the_order():
+    with shop() as (store, _):
+        RECIPES["declined-checkout"](store)
+        program("checkout", store)("order", False, attempt=2)
+        assert store.level("BULB").on_hand == 94
+
+
 def test_checkout_does_not_release_the_rest_of_a_partly_shipped_order():
-    with shop(6, cancel) as (store, _):
+    with shop(5, cancel) as (store, _):
         with pytest.raises(Cancelled):
             RECIPES["checkout"](store)
         assert store.level("BULB").on_hand == 96

@@ -1,0 +1,28 @@
+"""Django settings. README.md lists the environment variables."""
+
+import os
+from pathlib import Path
+
+DATA_DIR = Path(os.environ.get("SHOP_DATA", "."))
+PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
+
+DISTINV_CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split()
+
+if name := os.environ.get("SHOP_POSTGRESQL"):
+    # The driver reads PGHOST, PGPORT, PGUSER and PGPASSWORD.
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": name, "CONN_MAX_AGE": 60}
+else:
+    # SQLite has one lock for all orders, so checkouts wait for each other.
+    database = {
+        "ENGINE": "django.db.backends.sqlite3",
+        "NAME": DATA_DIR / "shop.sqlite3",
+        "OPTIONS": {"timeout": 25},
+    }
+DATABASES = {"default": {**database, "ATOMIC_REQUESTS": True}}
+
+ALLOWED_HOSTS = ["localhost", "127.0.0.1"]
+INSTALLED_APPS = ["django_shop"]
+MIDDLEWARE = ["django_shop.views.ErrorResponses"]
+ROOT_URLCONF = "django_shop.views"
+USE_TZ = True

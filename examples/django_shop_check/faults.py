@@ -1,0 +1,119 @@
+"""The Django shop with faults.
+
+gunicorn serves `application`, which injects the fault that a request names in its Fault header.
+Run as a script, this module reconciles continuously. Each fault is recorded when it really occurs.
+"""
+
+import fcntl
+import os
+import signal
+import threading
+import time
+from contextlib import suppress
+
+from django.conf import settings
+from django_shop import wsgi
+
+# isort: split
+# Models can be imported only after `wsgi` has set up Django.
+from django_shop import checkout, payments, views
+
+from distinv import DistinvError, OutcomeUnknown
+
+DELAY_S = 0.2
+fault = ""
+"""The fault of the current request. A worker serves one request at a time."""
+
+
+def record(event):
+    with open(settings.DATA_DIR / "events", "a") as events:
+        events.write(event + "\n")
+
+
+def inject_after(owner, name, step):
+    """Let a request die or fail after a function has returned."""
+    function = getattr(owner, name)
+
+    def faulty(*args, **kwargs):
+        result = function(*args, **kwargs)
+        if fault == f"kill -9 after {step}":
+            record(fault)
+            os.kill(os.getpid(), signal.SIGKILL)
+        if fault == f"rollback after {step}":
+            record(fault)
+            raise RuntimeError(fault)
+        return result
+
+    setattr(owner, name, faulty)
+
+
+def inject_delay(owner, name, error):
+    """Let a call time out, and take effect afterwards."""
+    function = getattr(owner, name)
+
+    def arrive(*args, **kwargs):
+        with suppress(DistinvError):
+            function(*args, **kwargs)
+            record(f"late {name}")
+
+    def faulty(*args, **kwargs):
+        if fault != f"late {name}":
+            return function(*args, **kwargs)
+        threading.Timer(DELAY_S, arrive, args, kwargs).start()
+        raise error
+
+    setattr(owner, name, faulty)
+
+
+def mark_busy(number, event):
+    """Return a file that marks the order while it is open. Record `event` if a request has one."""
+    mark = (settings.DATA_DIR / f"busy-{number}").open("w")
+    try:
+        fcntl.flock(mark, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        record(event)
+    return mark
+
+
+def application(environ, start_response):
+    global fault
+    fault = environ.get("HTTP_FAULT", "")
+    number = environ["PATH_INFO"].split("/")[2]
+    with mark_busy(number, "double click in two workers at once"):
+        return wsgi.application(environ, start_response)
+
+
+def reconcile_continuously():
+    lock_order = checkout.lock_order
+    settle = checkout.settle
+
+    def observed_lock(number):
+        mark_busy(number, "reconciler met a running request").close()
+        return lock_order(number)
+
+    def observed_settle(order, attempt):
+        before = order.state
+        settle(order, attempt)
+        if order.state != before:
+            record("reconciler recovered a payment")
+        elif attempt.id != order.reservation_id:
+            record("reconciler released an orphan")
+
+    checkout.lock_order = observed_lock
+    checkout.settle = observed_settle
+    while True:
+        with suppress(DistinvError):
+            checkout.reconcile()
+        time.sleep(DELAY_S)
+
+
+if __name__ == "__main__":
+    reconcile_continuously()
+else:
+    inject_after(checkout.inventory, "reserve", "reserve")
+    inject_after(payments, "charge", "charge")
+    inject_after(payments, "refund", "refund")
+    inject_after(views, "respond", "the view")
+    inject_after(checkout, "open_attempts", "listing attempts")
+    inject_delay(checkout.inventory, "reserve", OutcomeUnknown("injected timeout"))
+    inject_delay(payments, "charge", payments.PaymentUnknown())
