@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
-from distinv.api.backend import Export, backend_of
+from distinv.api.backend import Backend, Export, backend_of
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
 from distinv.partitions import client as partitioned
@@ -22,6 +22,18 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
     """
 
     is_partitioned = True
+
+    def __init__(self, make: Callable[[], partitioned.PartitionedClient], event_loop: str) -> None:
+        super().__init__(make, event_loop)
+        self._clusters: dict[object, Backend] = {}
+        """One blocking backend for each partition's client, because callers use them as keys."""
+
+    def cluster_of(self, sku: str) -> Backend:
+        connection = self.connection()
+        client = connection.client.partition(sku)
+        if client not in self._clusters:
+            self._clusters[client] = backend_of(borrow(client, connection.portal))
+        return self._clusters[client]
 
     async def query_page(
         self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None

@@ -20,6 +20,7 @@ from distinv import (
     PartitionedClient,
     calls,
 )
+from distinv.config import Config, Limits
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
@@ -231,3 +232,16 @@ async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.Monkey
                 for import_id in (None, f"again-{id(partition)}"):
                     assert not merged.import_file(path, kind="items", import_id=import_id).errors
             assert [item.sku for item in merged.list_items(prefix="SKU")] == SKUS
+
+
+async def test_empty_ledger_page_neither_hides_nor_suggests_a_move(tmp_path: Path) -> None:
+    path = tmp_path / "levels.csv"
+    async with stocked() as (old, _):
+        await old.export(path)
+    config = Config(limits=Limits(page_scan_rows=3))
+    async with memory_clusters(config=config) as clusters, client_of(clusters) as shop:
+        for is_first in (True, False):
+            for sku in SKUS:
+                await shop.put_item(sku)
+            assert warns(await shop.import_file(path, kind="set")) == is_first
+        assert await asks(shop, tmp_path, "1")

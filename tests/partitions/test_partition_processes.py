@@ -120,3 +120,17 @@ def test_blocking_partitioned_client_watches_exports_and_imports(
     assert len(shop.partitions) == len(shop.split(ORDER)) == 3
     assert shop.export(tmp_path / "items.csv", what="items").rows == 3
     assert shop.import_file(tmp_path / "items.csv", kind="items").applied == 3
+
+
+def test_blocking_client_recognizes_the_orders_that_it_has_imported(
+    shop: sync.PartitionedClient, tmp_path: Path
+) -> None:
+    shop.receive({A: 2, B: 2})
+    before = shop.available(A)
+    path = tmp_path / "orders.csv"
+    text = "reference,sku,quantity\n"
+    for reference in ("web-1", "web-2"):
+        text += f"{reference},{A},1\n{reference},{B},1\n"
+        path.write_text(text)
+        assert not shop.import_file(path, kind="orders").errors
+    assert shop.available(A) == before - 2

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from distinv._util.messages import Message
@@ -17,7 +18,7 @@ from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem, Versio
 from distinv.files.export.exporting import COLUMNS
 from distinv.files.reading.table import Table
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
-from distinv.model import ImportReport
+from distinv.model import ImportReport, LedgerEntry, Page
 
 LEAVES_HISTORY = Message(
     "exported stock comes without its history; if you import a file or an order that the old "
@@ -37,10 +38,19 @@ async def is_move(backend: Backend, path: Path, table: Table) -> bool:
     if not await backend.run_blocking(lambda: _is_export(path, table)):
         return False
     # The oldest booking is slow to find, because the commands of the whole catalog precede it.
-    latest = await backend.query_page(
-        lambda cursor: query_builders.ledger(after=cursor, limit=1, newest_first=True), None
-    )
+    latest = await end_of_ledger(backend, newest=True)
     return not latest and not latest.archived_to
+
+
+async def end_of_ledger(backend: Backend, *, newest: bool) -> Page[LedgerEntry]:
+    """Return a page with the newest or the oldest entry, which is empty only if there is none."""
+    listing = partial(query_builders.ledger, limit=1, newest_first=newest)
+    cursor = None
+    while True:
+        page = await backend.query_page(lambda after: listing(after=after), cursor)
+        cursor = page.next
+        if page or cursor is None:
+            return page
 
 
 def _is_export(path: Path, table: Table) -> bool:

@@ -118,8 +118,8 @@ class OrderLedger:
             self._forms = await self._recent_number_forms()
             spellings = [other for reference in references for other in self._spelled(reference)]
             references = {*references, *spellings}
-        elif oldest and not self.has_archive:
-            self.move = await Move.find(backend, oldest.items[0])
+        elif not self.has_archive:
+            self.move = await Move.find(backend, oldest)
             if self.move is not None:
                 self._begins_us = self.move.time_us
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.

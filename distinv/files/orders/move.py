@@ -20,14 +20,14 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.booking.marks import looks_marked
-from distinv.files.booking.moved_stock import was_moved
+from distinv.files.booking.moved_stock import end_of_ledger, was_moved
 from distinv.files.booking.senders import Senders
 from distinv.files.orders.order import Order
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
-from distinv.model import LedgerEntry
+from distinv.model import LedgerEntry, Page
 
 _SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 _NUMBER = re.compile(r"[0-9]{1,100}")
@@ -94,8 +94,13 @@ class Move:
         """The positions that have been booked, by series and import id."""
 
     @classmethod
-    async def find(cls, backend: Backend, first: LedgerEntry) -> Move | None:
-        """Return the move that booked the ledger's first entry, or None if there was no move."""
+    async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> Move | None:
+        """Return the move that booked the first entry, if any. Pass the ledger's first page."""
+        if not oldest and oldest.next is not None and await was_moved(backend):
+            oldest = await end_of_ledger(backend, newest=False)
+        if not oldest:
+            return None
+        first = oldest.items[0]
         if first.kind != "set_on_hand" or not looks_marked(first.note or ""):
             return None
         if not await was_moved(backend):
