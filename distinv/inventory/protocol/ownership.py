@@ -6,8 +6,8 @@ The hash and the record's name must never change, because stored data depends on
 A cluster with a record refuses to create the items of other partitions. However, merging exports
 copies a record into a cluster that is no partition, so there are two exceptions:
 
-1. The record is discontinued. Since release 0.5, that is how an import stores a copied record.
-2. The cluster already has foreign items, as after an earlier merge. See `is_left_over`.
+- The record is discontinued. Since release 0.5, that is how an import stores a copied record.
+- The cluster already has foreign items, as after an earlier merge. See `is_left_over`.
 """
 
 from __future__ import annotations
