@@ -253,6 +253,10 @@ class CountLine:
     """Whether a later count or `set_on_hand` has replaced this line, so that it has no effect."""
     variance: int = field(init=False, default=Factory(_variance, takes_self=True))
     """`counted - expected`, which is added to `on_hand` when the stocktake is applied."""
+    counted_at: datetime | None = field(default=None, eq=False, kw_only=True)
+    """Time of the physical count. It is None for a line that release 0.2 or earlier recorded, and
+    for a `set_on_hand` in `Receipt.superseded`, whose ledger entry has the time.
+    """
 
 
 @frozen
@@ -361,11 +365,21 @@ class LedgerEntry:
     """
     reason: str
     reference: str | None = None
+    """The caller's reference. A reversal without one has that of the entry that it undoes."""
     actor: str = ""
     """Name of the client that sent the command."""
     note: str | None = None
     occurred_at: datetime | None = None
     """Time of the event according to the caller. Entries are ordered by `seq`, not by this time."""
+    reverses: int | None = field(default=None, eq=False, kw_only=True)
+    """Seq of the command that a reversal undoes. Servers of release 0.4 or earlier omit it."""
+    breakdown: Mapping[str, int] = field(factory=dict, eq=False, kw_only=True)
+    """`delta`, divided by cause: received, sold, returned, not_restocked, transferred, adjusted or
+    counted. A correction has the causes of what it undoes, with the opposite sign. Its cause is
+    unknown if that command is archived, or if the server runs release 0.4 or earlier.
+    """
+    counted_at: datetime | None = field(default=None, eq=False, kw_only=True)
+    """Time of the physical count that this entry applies, if there is one and its time is known."""
 
 
 Subject: TypeAlias = Item | Location | Reservation | Count | LowStock

@@ -34,7 +34,7 @@ from distinv.api.values import (
     class_of,
     count_of,
     item_of,
-    ledger_entry_of,
+    ledger_entries_of,
     level_of,
     location_of,
     low_stock_of,
@@ -410,10 +410,19 @@ def ledger(
         query = queries.LedgerUntilQuery(**fields, until=moment_of("until", until))
 
     def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
-        entries = tuple(map(ledger_entry_of, page.entries))
-        return Page(entries, page.next, page.seq, page.archived_to)
+        facts = page.facts if isinstance(page, queries.LedgerPageWithFacts) else ()
+        return Page(ledger_entries_of(page.entries, facts), page.next, page.seq, page.archived_to)
 
     return _prepare(query, options, read)
+
+
+def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
+    """Like `ledger`, but without facts. An entry that only inherits a reference shows none."""
+
+    def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
+        return Page(ledger_entries_of(page.entries, ()), page.next, page.seq, page.archived_to)
+
+    return msgspec.structs.replace(ledger(**filters), read=read)
 
 
 def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:

@@ -13,6 +13,8 @@ from attrs import evolve, frozen
 from distinv import errors
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
 from distinv.inventory.protocol import outcomes, queries
+from distinv.inventory.protocol.causes import evident_breakdown
+from distinv.inventory.protocol.history import COUNT
 from distinv.inventory.protocol.outcomes import Accepted, Cancelled, Outcome, TextRejection, Trimmed
 from distinv.inventory.protocol.queries import KeyStatus
 from distinv.inventory.protocol.rejections import with_reason
@@ -157,8 +159,28 @@ def location_of(row: outcomes.LocationRow) -> Location:
     return Location(row.name, row.sellable, row.version)
 
 
-def ledger_entry_of(row: queries.LedgerRow) -> LedgerEntry:
+_NO_FACTS = queries.EntryFacts()
+
+
+def ledger_entries_of(
+    rows: Sequence[queries.LedgerRow], facts: Sequence[queries.EntryFacts | None]
+) -> tuple[LedgerEntry, ...]:
+    """Convert ledger rows. `facts` has an element for each row, or none if the server sent none."""
+    if len(facts) != len(rows):
+        return tuple(map(ledger_entry_of, rows))
+    return tuple(map(ledger_entry_of, rows, facts))
+
+
+def ledger_entry_of(row: queries.LedgerRow, facts: queries.EntryFacts | None = None) -> LedgerEntry:
+    if facts is None:
+        facts = _NO_FACTS
+    breakdown = facts.breakdown
+    if breakdown is None:
+        breakdown = evident_breakdown(row.kind, row.reason, row.delta)
     occurred = row.occurred_at_us
+    counted_us = facts.counted_us
+    if row.kind == "set_on_hand" and row.reason == COUNT and occurred is None:
+        counted_us = row.time_us
     return LedgerEntry(
         row.seq,
         datetime_of(row.time_us),
@@ -168,10 +190,13 @@ def ledger_entry_of(row: queries.LedgerRow) -> LedgerEntry:
         row.on_hand_after,
         row.kind,
         row.reason,
-        row.reference or None,
+        row.reference or facts.reference or None,
         row.actor,
         row.note or None,
         None if occurred is None else datetime_of(occurred),
+        reverses=facts.reverses or None,
+        breakdown=breakdown,
+        counted_at=datetime_of(counted_us) if counted_us else None,
     )
 
 
@@ -226,15 +251,19 @@ def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
     )
 
 
+def _count_line_of(line: outcomes.CountLineRow) -> CountLine:
+    counted_at = datetime_of(line.time_us) if line.seq else None
+    return CountLine(
+        line.sku, line.counted, line.expected, superseded=line.superseded, counted_at=counted_at
+    )
+
+
 def count_of(row: outcomes.CountRow, as_of: int) -> Count:
     return Count(
         row.id,
         row.location,
         _COUNT_STATES.get(row.state, "open"),
-        tuple(
-            CountLine(line.sku, line.counted, line.expected, superseded=line.superseded)
-            for line in row.lines
-        ),
+        tuple(map(_count_line_of, row.lines)),
         datetime_of(row.created_us),
         row.reference or None,
         row.version,

@@ -18,7 +18,7 @@ from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import (
     count_of,
     item_of,
-    ledger_entry_of,
+    ledger_entries_of,
     location_of,
     low_stock_of,
     reservation_of,
@@ -37,7 +37,13 @@ from distinv.inventory.protocol.history import (
     ledger_rows,
 )
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, ThresholdRow
-from distinv.inventory.protocol.queries import History, HistoryRow, row_checksum
+from distinv.inventory.protocol.queries import (
+    EntryFacts,
+    History,
+    HistoryRow,
+    HistoryWithFacts,
+    row_checksum,
+)
 from distinv.inventory.protocol.rules import LIMITS, check_location, check_text
 from distinv.model import (
     Change,
@@ -202,12 +208,14 @@ class Watch:
             return
 
         self._check(before, answer, is_first=is_first)
+        facts_at = _facts_by_position(answer)
         for row in answer.rows:
             position = row.seq, row.number
+            facts = facts_at.get(position, ())
             already_reported = 0
             if position == (before.seq, before.number) and before.parts is not None:
                 already_reported = before.parts
-            for change, effects in changes_of(self._cluster, row, already_reported):
+            for change, effects in changes_of(self._cluster, row, already_reported, facts):
                 yield position, change, effects
 
         # A server that lags must not move the watch back. A server that has reached the position
@@ -328,8 +336,14 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
     return row_checksum(answer.rows[0].time_us, answer.rows[0].body) != token.checksum
 
 
+def _facts_by_position(answer: History) -> dict[HistoryPosition, Sequence[EntryFacts | None]]:
+    if not isinstance(answer, HistoryWithFacts):
+        return {}
+    return {(command.seq, 0): command.entries for command in answer.facts}
+
+
 def changes_of(
-    cluster: int, row: HistoryRow, known: int = 0
+    cluster: int, row: HistoryRow, known: int = 0, facts: Sequence[EntryFacts | None] = ()
 ) -> Iterator[tuple[Change, tuple[Effect, ...]]]:
     """Yield each change in a history row, together with its effects. `known` is the number of
     changes to skip.
@@ -341,7 +355,7 @@ def changes_of(
         # The token of the last change stands for the whole row.
         reported = None if number == len(parts) else number
         token = WatchToken(cluster, row.seq, row.number, reported, checksum)
-        yield _change(str(token), row, part), part
+        yield _change(str(token), row, part, facts), part
 
 
 def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, ...]]:
@@ -360,7 +374,9 @@ def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, 
     return [others, *signals]
 
 
-def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
+def _change(
+    token: str, row: HistoryRow, effects: tuple[Effect, ...], facts: Sequence[EntryFacts | None]
+) -> Change:
     """Build the change that consists of these effects of a history row."""
     operations = _operations(effects)
     kinds = {effect.kind for effect in operations}
@@ -379,7 +395,7 @@ def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
         reference,
         _lines(effects),
         tuple(subject for subject in subjects if subject is not None),
-        tuple(map(ledger_entry_of, ledger_rows(record))),
+        ledger_entries_of(ledger_rows(record), facts),
     )
 
 

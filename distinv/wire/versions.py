@@ -31,6 +31,7 @@ class Since:
     CHECKS_REJECTIONS = 5  # A rejected snapshot starts a check, and does not condemn its sender.
     EXTENDED_WINDOW = 3  # A link accepts a larger window on long paths.
     GOODBYE = 3
+    LEDGER_FACTS = 5  # A client can decode `EntryFacts`, and expects inherited references.
     MARKS = 3  # Replies carry history marks.
     NOOP_REQUESTS = 3  # A follower can ask its leader for a no-op.
     PIPELINING = 3  # A snapshot's sender honors `SnapshotPull.size`, and accepts bursts.

@@ -27,6 +27,7 @@ def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> N
         f"stocktake {number} at main is open: distinv count record {number} SKU=COUNTED …\n"
     )
     recorded = shop("count", "record", number, "cnt-1=8", "cnt-2=0", "--json").json
+    assert recorded["lines"][0].pop("counted_at").endswith("+00:00")
     assert recorded["lines"][0] == {
         "sku": "cnt-1",
         "counted": 8,

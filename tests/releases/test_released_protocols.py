@@ -29,8 +29,10 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 ]
 
 UNRELEASED: set[str] = {
+    "queries.HistoryWithFacts",
     "queries.LatestCounts",
     "queries.LatestCountsQuery",
+    "queries.LedgerPageWithFacts",
     "queries.Thresholds",
     "queries.ThresholdsQuery",
     "queries.UncountedSinceQuery",

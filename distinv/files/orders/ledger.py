@@ -2,6 +2,8 @@
 
 Idempotency keys expire, but the ledger does not, and it also has the sales that other programs and
 earlier releases have booked.
+
+Only booked references count. An undone delivery inherits its number, which an order may share.
 """
 
 from __future__ import annotations
@@ -129,7 +131,7 @@ class OrderLedger:
 
     async def _recent_number_forms(self) -> list[_NumberForm]:
         """Find the usual spellings of order numbers, so that only those need to be looked up."""
-        latest = query_builders.ledger(limit=_RECENT_ENTRIES, newest_first=True)
+        latest = query_builders.ledger_as_booked(limit=_RECENT_ENTRIES, newest_first=True)
         forms: Counter[_NumberForm] = Counter()
         for entry in await self._backend.query(latest):
             number = _NUMBER.fullmatch(entry.reference or "")
@@ -155,7 +157,7 @@ class OrderLedger:
         """Scan the ledger if that is cheaper than looking up each reference."""
         pages_left = len(references) // LOOKUPS_PER_PAGE
         if pages_left and command_count <= pages_left * LIMITS.page_rows:
-            async for page in self._pages(query_builders.ledger):
+            async for page in self._pages(query_builders.ledger_as_booked):
                 await self._add([entry for entry in page if entry.reference in references])
                 if page.next is None:
                     await self._load_undos()
@@ -201,9 +203,9 @@ class OrderLedger:
         """Read the reversals among some ledger entries from the history, to learn their targets."""
         if self._backend.is_partitioned:
             return
-        async for page in self._pages(query_builders.ledger, **filters):
+        async for page in self._pages(query_builders.ledger_as_booked, **filters):
             for entry in page:
-                if entry.kind == "reverse":
+                if entry.kind == "reverse" and filters.get("reference") in (None, entry.reference):
                     await self._read_command(entry.seq)
 
     async def refresh(self, references: Iterable[str]) -> None:
@@ -214,8 +216,8 @@ class OrderLedger:
             if self.reservations.pop(reference, None):
                 await self._load_reservations([reference], reference=reference)
             self._entries.pop(reference, None)
-            async for page in self._pages(query_builders.ledger, reference=reference):
-                await self._add(page)
+            async for page in self._pages(query_builders.ledger_as_booked, reference=reference):
+                await self._add([entry for entry in page if entry.reference == reference])
         await self._load_undos()
 
     def _pages(self, listing: Any, **filters: Any) -> AsyncIterator[Page[Any]]:

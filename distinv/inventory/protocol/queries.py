@@ -612,6 +612,35 @@ class Thresholds(ArrayStruct, frozen=True, tag=16):
     next: str | None = None
 
 
+class EntryFacts(ArrayStruct, frozen=True):
+    """The facts about a ledger entry that its row does not show. Each default stands for none."""
+
+    reverses: int = 0
+    breakdown: dict[str, int] | None = None
+    reference: str = ""
+    """The reference that an entry without one inherits from the entry that it undoes."""
+    counted_us: int = 0
+
+
+class LedgerPageWithFacts(LedgerPage, frozen=True, tag=17):
+    """A `LedgerPage` for clients of protocol 5, if any of its entries has facts."""
+
+    facts: tuple[EntryFacts | None, ...] = ()
+    """One element for each entry."""
+
+
+class CommandFacts(ArrayStruct, frozen=True):
+    seq: int
+    entries: tuple[EntryFacts | None, ...]
+    """One element for each of the command's `ledger_rows`."""
+
+
+class HistoryWithFacts(History, frozen=True, tag=18):
+    """A `History` for clients of protocol 5, if any of its entries has facts."""
+
+    facts: tuple[CommandFacts, ...] = ()
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -629,6 +658,8 @@ QueryResult: TypeAlias = (
     | PastLevels
     | LatestCounts
     | Thresholds
+    | LedgerPageWithFacts
+    | HistoryWithFacts
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode

@@ -10,9 +10,17 @@ from collections.abc import Iterator, Sequence
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.history import Record, ledger_rows
-from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow, LedgerUntilQuery
+from distinv.inventory.protocol.queries import (
+    EntryFacts,
+    LedgerPage,
+    LedgerPageWithFacts,
+    LedgerQuery,
+    LedgerRow,
+    LedgerUntilQuery,
+)
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
 from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
 from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import Skip
@@ -24,9 +32,17 @@ _WHOLE_RECORD = 1 << 32
 
 
 def ledger_page(
-    tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits, skips: Sequence[Skip]
+    tables: Tables,
+    query: LedgerQuery,
+    last_seq: int,
+    limits: Limits,
+    skips: Sequence[Skip],
+    facts: LedgerFacts | None = None,
 ) -> LedgerPage:
-    """Run a ledger query against the state at `last_seq`."""
+    """Run a ledger query against the state at `last_seq`.
+
+    Without `facts`, the entries are as they were booked, which is what released clients expect.
+    """
     reader = tables.ledger.reader
     horizon = tables.ledger.horizon
     if horizon.seq and _asks_for_archived(query, horizon):
@@ -38,11 +54,14 @@ def ledger_page(
     first, last = _bounds(reader, query, horizon.seq + 1, last_seq)
     if isinstance(query, LedgerUntilQuery):
         last = min(last, pin_of(tables, query.until, last_seq, skips).seq)
-    page = _Page(query, limits)
+    page = _Page(query, limits, facts)
     if query.sku is not None and query.reference is None:
         _fill_from_item(page, ItemHistory(tables, query, limits), first, last)
     else:
-        _fill_from_records(page, _records(tables, query, first, last), reader, limits)
+        _fill_from_records(page, _records(tables, query, first, last, facts), reader, limits)
+    if any(page.facts):
+        rows = tuple(page.rows)
+        return LedgerPageWithFacts(last_seq, rows, page.next, horizon.seq, tuple(page.facts))
     return LedgerPage(last_seq, tuple(page.rows), page.next, horizon.seq)
 
 
@@ -65,9 +84,9 @@ def _fill_from_records(
     for record in records:
         if record.seq != page.begun:
             scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
-        blocks_read = reader.blocks_read
         if page.add(list(enumerate(ledger_rows(record)))):
             break
+        blocks_read = reader.blocks_read
         if scanned >= limits.page_scan_rows:
             page.stop_after(record.seq)
             break
@@ -95,8 +114,10 @@ def _lines_of(record: Record) -> int:
 class _Page:
     """Collects matching lines until the page is full."""
 
-    def __init__(self, query: LedgerQuery, limits: Limits) -> None:
+    def __init__(self, query: LedgerQuery, limits: Limits, source: LedgerFacts | None) -> None:
         self.rows: list[LedgerRow] = []
+        self.facts: list[EntryFacts | None] = []
+        self._source = source
         self.next: tuple[int, int] | None = None
         self.begun = None if query.after is None else query.after[0]
         """Seq at which the previous page ended. Stopping there again would make no progress."""
@@ -109,25 +130,35 @@ class _Page:
         query = self._query
         for line, row in reversed(entries) if query.newest_first else entries:
             position = (row.seq, line)
-            if not self._matches(row) or not self._is_after(position):
+            if not self._may_match(row) or not self._is_after(position):
+                continue
+            facts = None
+            if row.kind in KINDS_WITH_FACTS and self._source is not None:
+                facts = self._source.of(row, line)
+            reference = row.reference
+            if facts is not None and facts.reference:
+                reference = facts.reference
+            if query.reference not in (None, reference):
                 continue
             if len(self.rows) == query.limit or self._room_bytes <= 0:
                 self.next = self._last
                 return True
             self.rows.append(row)
-            self._room_bytes -= 4 * (len(row.note) + len(row.reference) + len(row.sku)) + 100
+            self.facts.append(facts)
+            self._room_bytes -= 4 * (len(row.note) + len(reference) + len(row.sku)) + 100
             self._last = position
         return False
 
     def stop_after(self, seq: int) -> None:
         self.next = (seq, 0 if self._query.newest_first else _LAST_LINE)
 
-    def _matches(self, row: LedgerRow) -> bool:
+    def _may_match(self, row: LedgerRow) -> bool:
+        """Apply the filters, except to a missing reference, which the entry may yet inherit."""
         query = self._query
         return (
             (query.sku is None or row.sku == query.sku)
             and (query.location is None or row.location == query.location)
-            and (query.reference is None or row.reference == query.reference)
+            and (query.reference is None or row.reference in ("", query.reference))
         )
 
     def _is_after(self, position: tuple[int, int]) -> bool:
@@ -152,13 +183,14 @@ def _bounds(
     return first, last
 
 
-def _records(tables: Tables, query: LedgerQuery, first: int, last: int) -> Iterator[Record]:
+def _records(
+    tables: Tables, query: LedgerQuery, first: int, last: int, facts: LedgerFacts | None
+) -> Iterator[Record]:
     reader, newest_first = tables.ledger.reader, query.newest_first
     if first > last:
         return iter(())
     if query.reference is not None:
-        candidates = tables.ledger.seqs_of_reference(
-            query.reference, first, last, newest_first=newest_first
-        )
+        search = tables.ledger.seqs_of_reference if facts is None else facts.references.seqs
+        candidates = search(query.reference, first, last, newest_first=newest_first)
         return filter(None, map(reader.record, candidates))
     return reader.records(first, last, newest_first=newest_first)

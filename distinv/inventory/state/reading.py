@@ -83,6 +83,7 @@ from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
+from distinv.inventory.state.ledger_facts import LedgerFacts
 from distinv.inventory.state.listing import (
     LevelPager,
     Pager,
@@ -99,6 +100,7 @@ from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
 from distinv.inventory.state.stocked_levels import StockSearch
 from distinv.inventory.state.tables import Tables
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 
 class Reader:
@@ -111,13 +113,17 @@ class Reader:
         self._keys = keys
         self._sessions = sessions
         self._limits = limits
+        self._facts = LedgerFacts(tables)
+        self._client_protocol = NEWEST_PROTOCOL
+        """Protocol of the client whose query is running."""
         self.seq = 0
         self.time_us = 0
         self.cluster = 0
         self.skips: tuple[Skip, ...] = ()
 
-    def run(self, query: Query) -> QueryResult:
+    def run(self, query: Query, client_protocol: int = NEWEST_PROTOCOL) -> QueryResult:
         """Run a validated query. Errors such as a missing item are returned as a `Failure`."""
+        self._client_protocol = client_protocol
         try:
             return _HANDLERS[type(query)](self, query)
         except (NotFound, InvalidRequest) as error:
@@ -298,7 +304,8 @@ class Reader:
             if is_lost(self.skips, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
-        return ledger_page(self._tables, query, self.seq, self._limits, self.skips)
+        facts = self._facts if self._client_protocol >= Since.LEDGER_FACTS else None
+        return ledger_page(self._tables, query, self.seq, self._limits, self.skips, facts)
 
     def reservations(self, query: ReservationsQuery) -> Reservations:
         """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
@@ -456,7 +463,10 @@ class Reader:
         if after > end:
             return History(self.seq, self.cluster, oldest, after, (), ledger.checksum(end))
         checksums = ledger.checksum(after), ledger.checksum(end)
-        return History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
+        history = History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
+        if self._client_protocol < Since.LEDGER_FACTS:
+            return history
+        return self._facts.added_to(history, self._limits)
 
     def unknown(self, query: UnknownNamesQuery) -> Unknown:
         tables = self._tables

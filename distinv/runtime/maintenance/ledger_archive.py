@@ -50,6 +50,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_facts import LedgerFacts
 from distinv.inventory.state.moments import check_not_a_date
 from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page, datetime_of
@@ -236,6 +237,7 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
         state = read_state(database)
         tables = Tables(database, LIMITS, state)
         seq = state.seq if state.archived_before is None else state.archived_before - 1
+        facts = LedgerFacts(tables)
         entries: list[LedgerEntry] = []
         after = None
         if type(until := filters.get("until")) is int and seq < until <= state.seq:
@@ -243,7 +245,8 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
         while True:
             prepared = query_builders.ledger(after=after, limit=LIMITS.page_rows, **filters)
             assert isinstance(prepared.query, LedgerQuery)
-            page = prepared.read(ledger_page(tables, prepared.query, seq, LIMITS, state.skips))
+            found = ledger_page(tables, prepared.query, seq, LIMITS, state.skips, facts)
+            page = prepared.read(found)
             entries += page
             if (after := page.next) is None or 0 < limit <= len(entries):
                 return Page(tuple(entries[: limit or None]), None, seq, page.archived_to)

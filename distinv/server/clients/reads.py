@@ -140,20 +140,21 @@ class ClientReads:
 
     def answer_watchers(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
         """Answer waiting watchers. Most send the same query, so each query runs only once."""
-        answers: dict[bytes, bytes | StoreDamaged] = {}
+        answers: dict[tuple[bytes, int], bytes | StoreDamaged] = {}
         for client, query, claims in watchers:
             if self._denies(client, query, claims):
                 continue
-            encoded = query.query
-            if encoded not in answers:
-                result = self._run(encoded, may_defer=False)
+            protocol = self._context.endpoint.protocol_of(client)
+            key = query.query, protocol
+            if key not in answers:
+                result = self._run(query.query, protocol, may_defer=False)
                 assert result is not None
-                answers[encoded] = result
-            self._reply(client, query, answers[encoded])
+                answers[key] = result
+            self._reply(client, query, answers[key])
 
-    def _run(self, query: bytes, *, may_defer: bool) -> bytes | StoreDamaged | None:
+    def _run(self, query: bytes, protocol: int, *, may_defer: bool) -> bytes | StoreDamaged | None:
         try:
-            return self._context.machine.query(query, may_defer=may_defer)
+            return self._context.machine.query(query, may_defer=may_defer, client_protocol=protocol)
         except StoreDamaged as damage:
             return damage
 
@@ -216,7 +217,8 @@ class ClientReads:
         if read.query.min_seq > self._context.machine.seq:
             self._fail_lost(read.client, read.query)
             return
-        result = self._run(read.query.query, may_defer=True)
+        protocol = self._context.endpoint.protocol_of(read.client)
+        result = self._run(read.query.query, protocol, may_defer=True)
         if result is None:
             self._answer_later(read)
         else:

@@ -1,0 +1,124 @@
+"""The facts about ledger entries that their own rows do not show.
+
+They are derived when the ledger is read. The stored rows therefore stay as released clients expect
+them, and the history of earlier releases has the facts too. Only reversals and counts need any.
+"""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from distinv._util.work import reporting_work
+from distinv.config import Limits
+from distinv.errors import StoreDamaged
+from distinv.inventory.protocol.causes import UNKNOWN
+from distinv.inventory.protocol.history import (
+    COUNT,
+    KIND_NAMES,
+    Kind,
+    Record,
+    decode_effects,
+    ledger_rows,
+)
+from distinv.inventory.protocol.queries import (
+    CommandFacts,
+    EntryFacts,
+    History,
+    HistoryRow,
+    HistoryWithFacts,
+    LedgerRow,
+    row_checksum,
+)
+from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
+from distinv.inventory.state.ledger_references import References
+from distinv.inventory.state.ledger_reversals import Tracer
+from distinv.inventory.state.tables import Tables
+
+_KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])
+KINDS_WITH_FACTS = frozenset(KIND_NAMES[kind] for kind in [*sorted(_KINDS), Kind.ALREADY_COUNTED])
+
+_ROW_BYTES = 50
+_HISTORY_ENTRIES_MAX = 5_000
+"""Number of explained entries after which a page of history ends, to bound its cost."""
+
+
+class LedgerFacts:
+    def __init__(self, tables: Tables) -> None:
+        self._outlines = Outlines(tables)
+        self.references = References(tables, self._outlines)
+
+    def of(self, row: LedgerRow, number: int) -> EntryFacts | None:
+        """Return the facts of an entry, given its index among the entries of its command."""
+        if row.kind not in KINDS_WITH_FACTS:
+            return None
+        if row.kind == "set_on_hand" and (row.reason != COUNT or row.occurred_at_us is None):
+            return None  # The entry itself shows the time of a count that is not dated.
+        if row.kind == "already_counted" and row.reference:
+            return None
+        self._outlines.focus_on(row.seq)
+        outline = self._outlines.get(row.seq)
+        if outline is None:
+            return None
+        step = outline.step_of(number)
+        level = row.sku, row.location
+        if step.reverses:
+            traced = Tracer(self._outlines, level).trace(step, row.delta)
+            inherited = "" if row.reference else traced.reference
+            return EntryFacts(step.reverses, traced.breakdown, inherited)
+        if step.kind == Kind.ALREADY_COUNTED:
+            return self._of_already_counted(outline, level)
+        if step.stocktake:
+            return EntryFacts(counted_us=self._outlines.counted_us(step.stocktake, row.sku))
+        return EntryFacts(counted_us=step.counted_us)
+
+    def _of_already_counted(self, outline: Outline, level: LevelKey) -> EntryFacts | None:
+        if outline.cause != UNKNOWN:
+            return None  # The command reverses nothing.
+        reference = Tracer(self._outlines, level).reference_of_already_counted(outline.seq)
+        return EntryFacts(reference=reference)
+
+    def added_to(self, history: History, limits: Limits) -> History:
+        """Return a page of history with its facts. The page may be shortened to make room."""
+        commands: list[CommandFacts] = []
+        room_bytes = limits.message_bytes * 3 // 4
+        entries = 0
+        for index, row in enumerate(history.rows):
+            room_bytes -= _ROW_BYTES + len(row.body)
+            facts = self._of_command(row) if has_kind(row.body, _KINDS) else None
+            if facts is not None:
+                room_bytes -= len(msgspec.msgpack.encode(facts))
+                entries += len(facts.entries)
+                if room_bytes >= 0:  # A huge row must go without its facts, or it would never fit.
+                    commands.append(facts)
+            if room_bytes < 0 and index > 0:
+                history = _shortened(history, index)
+                break
+            if entries >= _HISTORY_ENTRIES_MAX:
+                history = _shortened(history, index + 1)
+                break
+        if not commands:
+            return history
+        return HistoryWithFacts(**asdict(history), facts=tuple(commands))
+
+    def _of_command(self, row: HistoryRow) -> CommandFacts | None:
+        try:
+            record = Record(row.seq, row.time_us, row.actor, decode_effects(row.seq, row.body))
+            entries = reporting_work(ledger_rows(record))
+            facts = tuple([self.of(entry, number) for number, entry in enumerate(entries)])
+        except StoreDamaged:
+            return None  # Damage to an old command must not stop those who follow the stock.
+        return CommandFacts(row.seq, facts) if any(facts) else None
+
+
+def _shortened(history: History, length: int) -> History:
+    if length == len(history.rows):
+        return history
+    last = history.rows[length - 1]
+    return replace(
+        history,
+        rows=history.rows[:length],
+        end=(last.seq, last.number),
+        end_checksum=row_checksum(last.time_us, last.body),
+    )

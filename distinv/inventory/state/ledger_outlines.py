@@ -1,0 +1,290 @@
+"""Cached views of past commands, from which `ledger_facts` explains their entries.
+
+An *outline* has a command's operations without their lines, so it is small even for a large
+delivery. It explains most entries. The lines are decoded only for the others.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from operator import attrgetter
+
+import msgspec
+
+from distinv._util.work import report_work
+from distinv.errors import StoreDamaged
+from distinv.inventory.protocol.causes import UNKNOWN, cause_of
+from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.history import (
+    DEFAULT_REASONS,
+    KIND_NAMES,
+    SALE_KINDS,
+    Counted,
+    Kind,
+    PartlyReversed,
+    Record,
+    Reversed,
+    Subject,
+    decode_effects,
+    shipped_by,
+)
+from distinv.inventory.protocol.outcomes import CountRow
+from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.state.ledger_blocks import Row
+from distinv.inventory.state.ledger_cache import SizedCache
+from distinv.inventory.state.side_tables import Quantities
+from distinv.inventory.state.tables import Tables
+
+_OUTLINES_CACHED_BYTES = 8 << 20
+_LINES_CACHED_BYTES = 16 << 20
+_TIMES_CACHED_BYTES = 8 << 20
+_ROWS_CACHED_BYTES = 2 << 20
+_STEP_BYTES = 400
+_LEVEL_BYTES = 400
+_TIME_BYTES = 120
+_ROW_BYTES = 200
+
+
+class _Effect(msgspec.Struct, array_like=True, gc=False):
+    """An `Effect` whose lines stay encoded."""
+
+    kind: int
+    about: Metadata
+    lines: list[msgspec.Raw]
+    item: msgspec.Raw
+    location: msgspec.Raw
+    subject: Subject | None = None
+    recounts: msgspec.Raw = msgspec.Raw()
+    is_return: bool | None = None
+
+
+class _EffectStart(msgspec.Struct, array_like=True, gc=False):
+    kind: int
+
+
+_decode_effects = msgspec.msgpack.Decoder(list[_Effect]).decode
+_decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
+_FIRST_ENTRY = attrgetter("first_entry")
+
+
+class Step(msgspec.Struct, gc=False):
+    """An effect of a kind that can move stock."""
+
+    seq: int
+    index: int
+    """Index among all effects of the command."""
+    first_entry: int
+    """Index of the first line among the `ledger_rows` of the command."""
+    kind: int
+    reason: str
+    reference: str
+    is_marked_return: bool
+    reverses: int = 0
+    stocktake: int = 0
+    counted_us: int = 0
+
+
+class Outline(msgspec.Struct, gc=False):
+    seq: int
+    steps: list[Step]
+    cause: str
+    """The cause that all operations share, or `UNKNOWN`."""
+    reference: str | None
+    """The reference that all operations share, or None."""
+    has_already_counted: bool
+
+    def step_of(self, entry: int) -> Step:
+        return self.steps[bisect_right(self.steps, entry, key=_FIRST_ENTRY) - 1]
+
+
+class Totals:
+    """The units of a command that had been reversed at some point; see `apply.allowances`."""
+
+    def __init__(self, stored: Quantities | None) -> None:
+        """`stored` is None if everything had been reversed."""
+        self._is_whole = stored is None
+        self._units: dict[tuple[LevelKey, bool], int] = {}
+        for sku, location, signed_units in stored or ():
+            self._units[(sku, location), signed_units > 0] = abs(signed_units)
+
+    def of(self, level: LevelKey, units: int, *, is_major: bool) -> int:
+        """Return the reversed part of a line that has `units` in all."""
+        if self._is_whole:
+            return units
+        return min(units, self._units.get((level, is_major), 0))
+
+
+class CommandLines:
+    """The movements of a command, by level."""
+
+    def __init__(self, outline: Outline, record: Record, tables: Tables) -> None:
+        self.shipped = shipped_by(record)
+        self.deltas: dict[LevelKey, list[tuple[Step, int]]] = {}
+        self.sale_references: dict[str, set[str]] = {}
+        """The references under which each SKU was sold."""
+        self.totals: dict[int, tuple[Totals, Totals]] = {}
+        """The reversed command's totals before and after each reversal, by effect."""
+        self.size_bytes = 0
+        self._latest: dict[int, Totals] = {}
+        for step in outline.steps:
+            effect = record.effects[step.index]
+            self.size_bytes += _LEVEL_BYTES * len(effect.lines)
+            for line in effect.lines:
+                self.deltas.setdefault((line.sku, line.location), []).append((step, line.delta))
+                if step.kind in SALE_KINDS:
+                    self.sale_references.setdefault(line.sku, set()).add(step.reference)
+            if step.reverses:
+                self._add_totals(step, effect.subject, tables)
+
+    def _add_totals(self, step: Step, subject: Subject | None, tables: Tables) -> None:
+        before = self._latest.get(step.reverses)
+        if before is None:
+            stored: Quantities = ()
+            if tables.ledger.index is not None:  # Older schemas have no partial reversals.
+                _, stored = tables.partial_reversals.get(step.reverses, step.seq - 1)
+            before = Totals(stored)
+            self.size_bytes += _LEVEL_BYTES * len(stored)
+        after = Totals(None)
+        if isinstance(subject, PartlyReversed):
+            after = Totals(subject.lines)
+            self.size_bytes += _LEVEL_BYTES * len(subject.lines)
+        self._latest[step.reverses] = after
+        self.totals[step.index] = before, after
+
+
+class Outlines:
+    """Reader of outlines and lines. Commands never change, so its caches affect only costs."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        self._outlines: SizedCache[int, Outline] = SizedCache(_OUTLINES_CACHED_BYTES)
+        self._lines: SizedCache[int, CommandLines] = SizedCache(_LINES_CACHED_BYTES)
+        self._times: SizedCache[int, int | dict[str, int]] = SizedCache(_TIMES_CACHED_BYTES)
+        self._rows: dict[int, Row] = {}
+        """The rows of recent blocks, because reads alternate between reversals and originals."""
+        self._rows_bytes = 0
+        self._focus = 0
+        self._pinned_outlines: dict[int, Outline] = {}
+        self._pinned_lines: dict[int, CommandLines] = {}
+
+    def focus_on(self, seq: int) -> None:
+        """Keep all that is read for this command, until the focus moves to another.
+
+        If its originals did not fit into the caches, each of its entries would decode them again.
+        """
+        if seq != self._focus:
+            self._focus = seq
+            self._pinned_outlines = {}
+            self._pinned_lines = {}
+
+    def get(self, seq: int) -> Outline | None:
+        """Return the outline of a command, or None if the command is archived or lost."""
+        if seq <= self._tables.ledger.horizon.seq:
+            return None
+        outline = self._pinned_outlines.get(seq) or self._outlines.get(seq)
+        if outline is None:
+            body = self._body(seq)
+            if body is None:
+                return None
+            outline = _outline(seq, body)
+            self._outlines.put(seq, outline, _STEP_BYTES * len(outline.steps))
+        self._pinned_outlines[seq] = outline
+        return outline
+
+    def lines(self, seq: int) -> CommandLines:
+        """Return the lines of a command that has an outline."""
+        lines = self._pinned_lines.get(seq) or self._lines.get(seq)
+        if lines is None:
+            outline = self.get(seq)
+            body = self._body(seq)
+            if outline is None or body is None:
+                raise StoreDamaged(f"the ledger row at seq {seq} is missing")
+            lines = CommandLines(
+                outline, Record(seq, 0, "", decode_effects(seq, body)), self._tables
+            )
+            self._lines.put(seq, lines, lines.size_bytes)
+        self._pinned_lines[seq] = lines
+        return lines
+
+    def counted_us(self, stocktake: int, sku: str) -> int:
+        """Return the time of a line of an applied stocktake, or 0 if it is unknown."""
+        times = self._times.get(stocktake)
+        if times is None:
+            row = self._tables.counts.get(stocktake)
+            if row is None:
+                return 0
+            times = {line.sku: line.time_us for line in row.lines}
+            size_bytes = min(_TIME_BYTES * len(times), _TIMES_CACHED_BYTES // 2)
+            if len(set(times.values())) == 1:
+                times = row.lines[0].time_us
+                size_bytes = 0
+            self._times.put(stocktake, times, size_bytes)
+        return times if isinstance(times, int) else times.get(sku, 0)
+
+    def _body(self, seq: int) -> bytes | None:
+        report_work()
+        unwritten = self._tables.ledger.new
+        index = bisect_left(unwritten, (seq,))
+        if index < len(unwritten) and unwritten[index][:2] == (seq, 0):
+            return unwritten[index][-1]
+        row = self._rows.get(seq) or self._read(seq)
+        return None if row is None else row[-1]
+
+    def _read(self, seq: int) -> Row | None:
+        if self._rows_bytes > _ROWS_CACHED_BYTES:
+            self._rows = {}
+            self._rows_bytes = 0
+        block: dict[int, Row] = {}
+        row = self._tables.ledger.reader.row(seq, block)
+        self._rows.update(block)
+        self._rows_bytes += sum([_ROW_BYTES + len(body) for _, _, _, body in block.values()])
+        return row
+
+
+def has_kind(body: bytes, kinds: frozenset[int]) -> bool:
+    """Return whether a row has an effect of these kinds. Damage is left to the full decoding."""
+    try:
+        starts = _decode_starts(body)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return False
+    return not kinds.isdisjoint([start.kind for start in starts])
+
+
+def _outline(seq: int, body: bytes) -> Outline:
+    try:
+        effects = _decode_effects(body)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error
+    outline = Outline(seq, [], UNKNOWN, reference=None, has_already_counted=False)
+    causes = set()
+    references = set()
+    entries = 0
+    for index, effect in enumerate(effects):
+        if effect.kind not in DEFAULT_REASONS:
+            continue
+        outline.steps.append(_step(seq, index, entries, effect))
+        entries += len(effect.lines)
+        if effect.kind == Kind.ALREADY_COUNTED:
+            outline.has_already_counted = True
+        else:
+            causes.add(cause_of(KIND_NAMES[effect.kind], effect.about.reason))
+            references.add(effect.about.reference)
+    if len(causes) == 1:
+        outline.cause = causes.pop()
+    if len(references) == 1:
+        outline.reference = references.pop()
+    return outline
+
+
+def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
+    about = effect.about
+    is_return = bool(effect.is_return)
+    step = Step(seq, index, first_entry, effect.kind, about.reason, about.reference, is_return)
+    subject = effect.subject
+    if isinstance(subject, (Reversed, PartlyReversed)):
+        step.reverses = subject.seq
+    elif isinstance(subject, CountRow):
+        step.stocktake = subject.id
+    elif isinstance(subject, Counted):
+        step.counted_us = subject.time_us
+    return step

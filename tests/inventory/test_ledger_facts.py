@@ -1,0 +1,240 @@
+"""Ledger entries and count lines show what was undone, what was not restocked, and count times."""
+
+from __future__ import annotations
+
+from collections import Counter
+from random import Random
+
+import pytest
+from history_kit import History, count, receive, reverse, sell
+
+from distinv import CountLine, InventoryStore, calls, to_json
+from distinv.api import query_builders
+from distinv.api.watching import Watch
+from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.state import ledger_facts, ledger_references
+from distinv.runtime.maintenance.ledger_archive import read_ledger
+
+
+def ledger(history, **filters):
+    page = history.read(query_builders.ledger(**filters))
+    if page.next is None:
+        return list(page)
+    return [*page, *ledger(history, **filters | {"after": page.next})]
+
+
+def watched(history):
+    watch = Watch(after=0, prefix="", location=None, kinds=None)
+    entries = []
+    while (answer := history.read(watch.query())).rows:
+        for change in watch.read(answer):
+            entries += change.entries
+    return entries
+
+
+def total(entries):
+    units = Counter()
+    for entry in entries:
+        assert sum(entry.breakdown.values()) == entry.delta
+        units.update(entry.breakdown)
+    return {cause: each for cause, each in units.items() if each}
+
+
+def booked(history, *steps):
+    """Run a command, and return its seq and the sum of its breakdowns."""
+    seq = history.run(*steps)
+    return seq, total(ledger(history, since=seq))
+
+
+def stocked(protocol=5, **limits):
+    history = History(protocol, **limits)
+    history.run(calls.put_location("attic"), receive(1_000))
+    return history
+
+
+@pytest.mark.parametrize("protocol", [2, 3, 4, 5])
+@pytest.mark.parametrize(
+    ("call", "cause"),
+    [
+        (receive(3, reference="R"), "received"),
+        (receive(3, reference="R", reason="returned"), "returned"),
+        (sell(3, reference="R"), "sold"),
+        (count(3, reference="R"), "counted"),
+        (calls.adjust({"MUG": -3}, reason="damaged", reference="R"), "adjusted"),
+        (
+            calls.transfer({"MUG": 3}, source="main", destination="attic", reference="R"),
+            "transferred",
+        ),
+    ],
+)
+def test_series_of_undos_keeps_cause_and_reference(protocol, call, cause):
+    history = stocked(protocol)
+    first = history.run(call)
+    for seq in range(first, first + 3):
+        history.run(reverse(seq))
+    entries = ledger(history, since=first)
+    for entry in entries:
+        assert entry.breakdown == {cause: entry.delta}
+        assert entry.reverses == (entry.seq - 1 if entry.seq > first else None)
+    assert ledger(history, reference="R", limit=1) == entries
+    assert ledger(history, reference="R", limit=1, newest_first=True) == entries[::-1]
+
+
+@pytest.mark.parametrize("protocol", [3, 5])
+def test_breakdown_of_returns(protocol):
+    history = stocked(protocol)
+    sale = history.run(sell(10))
+    for call, expected in [
+        (reverse(sale, 1, location="attic"), {"returned": 1}),
+        (reverse(sale, 2, restock=False), {"returned": 2, "not_restocked": -2}),
+        (reverse(sale, 1, reason="correction"), {"sold": 1}),
+        (reverse(sale, 1, reason="too small"), {"returned": 1}),
+        (reverse(sale, restock=False), {"returned": 5, "not_restocked": -5}),
+    ]:
+        assert booked(history, call)[1] == expected
+
+
+def test_breakdown_of_partly_undone_refund():
+    history = stocked()
+    refund = history.run(reverse(history.run(sell(10)), 5, restock=False))
+    undo, breakdown = booked(history, reverse(refund, 2))
+    assert breakdown == {"returned": -2, "not_restocked": 2}
+    assert booked(history, reverse(undo))[1] == {"returned": 2, "not_restocked": -2}
+
+
+def test_breakdown_of_undone_exchange():
+    history = stocked()
+    exchange = history.run(reverse(history.run(sell(3)), 2), sell(2))
+    assert booked(history, reverse(exchange))[1] == {"returned": -2, "sold": 2}
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_reference_of_undone_delivery_adds_up_across_a_count(is_late):
+    history = stocked()
+    before_count = history.moment()
+    if is_late:
+        history.run(count(900))
+    delivery = history.run(receive(400, before_count, reference="PO"))
+    history.run(count(900))
+    assert booked(history, reverse(delivery))[1] == {"received": -400, "counted": 400}
+    assert total(ledger(history, reference="PO")) == {}
+
+
+def test_reversal_keeps_its_own_reference_and_inherits_by_level():
+    history = stocked()
+    both = history.run(receive(5, reference="A"), receive(7, reference="B", location="attic"))
+    history.run(reverse(both, 1, reference="C"))
+    history.run(reverse(both))
+    found = [(entry.reference, entry.delta) for entry in ledger(history, since=both + 1)]
+    assert found == [("C", -1), ("A", -4), ("B", -7)]
+
+
+def test_cached_reference_finds_later_undos(monkeypatch):
+    monkeypatch.setattr(ledger_references, "_CACHED_FROM_COMMANDS", 1)
+    history = stocked()
+    for _ in range(8):
+        history.run(reverse(history.run(receive(2, reference="other"))))
+        history.run(reverse(history.run(receive(5, reference="PO"))))
+        assert total(ledger(history, reference="PO")) == {}
+    assert total(ledger(history, reference="other")) == {}
+
+
+def test_undo_of_archived_command_has_unknown_cause():
+    history = stocked(keys_kept_us=1)
+    sale = history.run(sell(3))
+    history.run(reverse(sale))
+    assert total(ledger(history, since=sale)) == {}
+    history.run(history.archiving(sale))
+    (entry,) = ledger(history)
+    assert (entry.reverses, entry.breakdown) == (sale, {"unknown": 3})
+
+
+@pytest.mark.parametrize("protocol", [3, 5])
+def test_counted_at(protocol):
+    history = stocked(protocol)
+    (other,) = history.put_items(1)
+    times = [history.moment(offset) for offset in (1, 2, 3)]
+    first = history.run(count(9, times[0]))
+    number = history.open_stocktake()
+    history.run(calls.record_count(number, {"MUG": 8}, occurred_at=times[1]))
+    history.run(calls.record_count(number, {other: 8}, occurred_at=times[2]))
+    history.run(calls.apply_count(number))
+    history.run(count(7))
+    entries = ledger(history, since=first, sku="MUG")
+    assert [entry.counted_at for entry in entries] == [*times[:2], entries[-1].at]
+    lines = {line.sku: line for line in history.read(query_builders.get_count(number)).lines}
+    assert lines[other].counted_at == times[2]
+    assert lines[other] == CountLine(other, 8, 0)
+    assert to_json(watched(history)) == to_json(ledger(history))
+
+
+def test_released_clients_get_no_facts():
+    history = stocked()
+    history.run(reverse(history.run(receive(400, reference="PO"))))
+
+    def answer(prepared):
+        data = history.machine.query(prepared.encode(), client_protocol=4)
+        assert type(queries.decode_query_result(data)) in (queries.LedgerPage, queries.History)
+        return prepared.value(data)
+
+    assert answer(query_builders.history((0, 0), 100)).rows
+    assert total(answer(query_builders.ledger(reference="PO"))) == {"received": 400}
+    assert answer(query_builders.ledger()).items[-1].breakdown == {"unknown": -400}
+
+
+def test_ledger_file_has_facts(tmp_path):
+    with InventoryStore(tmp_path / "store.db") as store:
+        store.put_item("MUG")
+        store.reverse(store.receive({"MUG": 4}, reference="PO"))
+    _, undo = read_ledger(tmp_path / "store.db", 0, reference="PO")
+    assert undo.breakdown == {"received": -4}
+
+
+def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
+    (tmp_path / "orders.csv").write_text("order,sku,quantity\n1001,MUG,2\n")
+    with InventoryStore() as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 10})
+        store.reverse(store.receive({"MUG": 4}, reference="1001"))
+        for _ in range(2):
+            store.import_file(tmp_path / "orders.csv", kind="orders")
+            assert store.available("MUG") == 8
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
+    monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
+    random = Random(seed)
+    history = stocked()
+    seqs = [history.run(sell(9))]
+
+    def draw():
+        units = random.randint(1, 4)
+        seq = random.choice(seqs[-5:])
+        reference = random.choice(["A", "B", None])
+        choices = [
+            sell(units + 2, reference=reference),
+            receive(units, reference=reference),
+            calls.adjust({"MUG": units}, reason="found"),
+            reverse(seq),
+            reverse(seq, units),
+            reverse(seq, units, restock=False),
+            reverse(seq, units, location="attic"),
+        ]
+        return random.choice(choices)
+
+    for _ in range(80):
+        outcome = history.attempt(*[draw() for _ in range(random.randint(1, 2))])
+        if not isinstance(outcome, Accepted):
+            continue
+        seqs.append(outcome.seq)
+        if random.random() < 0.3 and isinstance(history.attempt(reverse(outcome.seq)), Accepted):
+            seqs.append(outcome.seq + 1)
+            assert total(ledger(history, since=outcome.seq)) == {}
+    entries = ledger(history)
+    assert "unknown" not in total(entries)
+    assert to_json(watched(history)) == to_json(entries)
+    assert to_json(ledger(history, sku="MUG", limit=7)) == to_json(entries)
+    of_reference = [entry for entry in entries if entry.reference == "A"]
+    assert ledger(history, reference="A", limit=3) == of_reference
