@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import closing
 from datetime import datetime, timedelta
-from functools import partial
 from pathlib import Path
 from typing import Literal
 from uuid import UUID
@@ -257,13 +255,16 @@ class AsyncInventory(AsyncMethods):
         self,
         path: str | os.PathLike[str],
         *,
-        what: Literal["levels", "items"] = "levels",
+        what: Literal["levels", "items", "report"] = "levels",
         format: Literal["csv", "jsonl", "xlsx"] = "csv",
         for_excel: bool = False,
         separator: str | None = None,
         at: int | datetime | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        by_location: bool = False,
     ) -> ExportReport:
-        """Write a consistent snapshot of all levels or all items to a file.
+        """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
 
         Other clients can keep changing the inventory during the export. With partitions, each
         partition is read at a different moment.
@@ -274,13 +275,17 @@ class AsyncInventory(AsyncMethods):
 
         Args:
             path: The file to write.
-            what: Whether to export levels or items.
+            what: Whether to export levels, items or a report. The report has each item's opening
+                stock, its movements by type, and its closing stock.
             format: File format.
             for_excel: Write codes and names so that a spreadsheet does not alter them, and add
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
                 decimal comma.
             at: Export the levels as they were at this seq or time, as for `list_levels`.
+            since: First seq or booking time of a report. The default is the start of the history.
+            until: Last seq or booking time of a report. The default is now.
+            by_location: Give a report one row for each item and location.
 
         Returns:
             A report with the number of rows, the seq and the digest.
@@ -288,15 +293,11 @@ class AsyncInventory(AsyncMethods):
         Raises:
             StorageError: The file cannot be written.
             InvalidRequest: The options conflict, the format cannot represent the data, or the
-                history does not include `at`.
+                history does not include `at` or the commands that a report needs.
         """
-        from distinv.files.export import exporting  # `files` is loaded on first use.
+        from distinv.files.export import export_file, kinds  # `files` is loaded on first use.
 
-        open_export = partial(
-            exporting.ConsistentExport, path, what, format, for_excel=for_excel, separator=separator
+        file = export_file.ExportFile(path, format, for_excel=for_excel, separator=separator)
+        return await kinds.export(
+            self._backend, file, what, at=at, since=since, until=until, by_location=by_location
         )
-        if at is None:
-            return await self._backend.export(open_export)
-        with closing(open_export()) as export:
-            seq = await export.read_past(self._backend, at)
-            return await self._backend.run_blocking(lambda: export.write(seq))

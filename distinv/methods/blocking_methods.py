@@ -2205,13 +2205,16 @@ class BlockingInventory:
         self,
         path: str | os.PathLike[str],
         *,
-        what: Literal["levels", "items"] = "levels",
+        what: Literal["levels", "items", "report"] = "levels",
         format: Literal["csv", "jsonl", "xlsx"] = "csv",
         for_excel: bool = False,
         separator: str | None = None,
         at: int | datetime | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        by_location: bool = False,
     ) -> ExportReport:
-        """Write a consistent snapshot of all levels or all items to a file.
+        """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
 
         Other clients can keep changing the inventory during the export. With partitions, each
         partition is read at a different moment.
@@ -2222,13 +2225,17 @@ class BlockingInventory:
 
         Args:
             path: The file to write.
-            what: Whether to export levels or items.
+            what: Whether to export levels, items or a report. The report has each item's opening
+                stock, its movements by type, and its closing stock.
             format: File format.
             for_excel: Write codes and names so that a spreadsheet does not alter them, and add
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
                 decimal comma.
             at: Export the levels as they were at this seq or time, as for `list_levels`.
+            since: First seq or booking time of a report. The default is the start of the history.
+            until: Last seq or booking time of a report. The default is now.
+            by_location: Give a report one row for each item and location.
 
         Returns:
             A report with the number of rows, the seq and the digest.
@@ -2236,7 +2243,7 @@ class BlockingInventory:
         Raises:
             StorageError: The file cannot be written.
             InvalidRequest: The options conflict, the format cannot represent the data, or the
-                history does not include `at`.
+                history does not include `at` or the commands that a report needs.
         """
         return run_now(
             AsyncInventory.export(
@@ -2247,6 +2254,9 @@ class BlockingInventory:
                 for_excel=for_excel,
                 separator=separator,
                 at=at,
+                since=since,
+                until=until,
+                by_location=by_location,
             )
         )
 

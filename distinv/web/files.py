@@ -122,6 +122,10 @@ class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     for_excel: bool = False
     separator: str | None = None
     at: str | None = None
+    since: str | None = None
+    until: str | None = None
+    by_location: bool = False
+    """Give a report one row for each item and location."""
 
 
 @operation("POST", "/imports/{kind}")
@@ -156,8 +160,8 @@ def cut_short(error: DistinvError) -> RequestError:
 
 @operation("GET", "/exports/{what}", media="text/csv")
 async def export(call: Call, query: ExportOptions) -> Response:
-    """Export a consistent snapshot of all stock (`levels`) or all `items`."""
-    what = _one_of(call.name, "levels", "items")
+    """Export a consistent snapshot of all stock (`levels`) or all `items`, or a stock `report`."""
+    what = _one_of(call.name, "levels", "items", "report")
     with temporary_path(f"{what}.{query.format}") as path:
         await call.client.export(path, what=what, **query_arguments(query))
         return StoredFile(path.open("rb")).download(path.name, EXPORT_MEDIA[query.format])

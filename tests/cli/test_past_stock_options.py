@@ -62,3 +62,15 @@ def test_invalid_moment_is_reported(shop: CommandLine, at: str, text: str) -> No
     ran = shop("levels", "--at", at)
     assert ran.status == 2
     assert text in ran.err
+
+
+def test_report_of_one_day_includes_that_whole_day(shop: CommandLine, tmp_path: Path) -> None:
+    stocked(shop, "report-1")
+    sale = shop("ship", "report-1=3", "--json").json
+    day = datetime.fromisoformat(sale["at"]).astimezone().date().isoformat()
+    file = tmp_path / "report.csv"
+    period = "--since", day, "--until", day
+    assert shop("export", str(file), "--what", "report", "--by-location", *period).status == 0
+    (row,) = [line for line in file.read_text("utf-8").splitlines() if "report-1" in line]
+    assert '"main"' in row
+    assert row.endswith(",3,0,0,0,0,7")

@@ -100,3 +100,16 @@ async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -
         later = await shop.export(tmp_path / "later.csv", for_excel=True, at=at)
         assert (later.rows, later.seq, later.digest) == (then.rows, then.seq, then.digest)
         assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
+
+
+async def test_report_covers_all_partitions(tmp_path: Path) -> None:
+    path = tmp_path / "report.csv"
+    async with stocked() as (shop, _):
+        await shop.purchase(dict.fromkeys(SKUS, 3))
+        until = await closing_time(shop)
+        await shop.purchase({A: 1})
+        await shop.export(path, what="report", until=until)
+        rows = path.read_text().splitlines()[1:]
+        assert rows == [f'"{sku}","","each",0,10,3,0,0,0,0,7' for sku in SKUS]
+        with pytest.raises(InvalidRequest, match="must be times"):
+            await shop.export(path, what="report", since=1)

@@ -182,6 +182,7 @@ def test_every_view_fits_the_viewport_and_passes_axe(shop, page, first):
     order = shop.client.backorder({"LONG": 1}, reference="y" * 120)
     paths += "/ui/orders?", "/ui/edit-item?sku=MUG", "/ui/history?", f"/ui/order?id={order.id}"
     paths += f"/ui/booking?seq={shop.client.purchase({'CUP': 1}).seq}", "/ui/locations?"
+    paths += ("/ui/report?",)
     looks = (360, "dark", "de"), (1920, "light", "en")
     for turn, path in enumerate(paths, first):
         width, scheme, language = looks[turn % 2]

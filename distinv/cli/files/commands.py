@@ -13,7 +13,7 @@ from distinv.cli.files.undo import run_undo
 from distinv.cli.options import Commands, add_client, add_partitions
 from distinv.cli.output import print_json, say, show_lines
 from distinv.cli.problems import DONE, REJECTED, describe, exit_status
-from distinv.cli.times import add_moment, exact_time
+from distinv.cli.times import add_moment, exact_time, seq_or_time
 from distinv.errors import AnswerNeeded, InvalidRequest
 
 if TYPE_CHECKING:
@@ -81,13 +81,14 @@ def add_to(commands: Commands) -> None:
     _add_orders(reading)
     writing = commands.add_parser(
         "export",
-        help="export all stock or all items to a file",
+        help="export all stock, all items or a stock report to a file",
         description="Write a consistent snapshot of the stock to FILE. Identical stock produces "
-        "identical files, which `distinv import --kind set` can read.",
+        "identical files, which `distinv import --kind set` can read. With --what report, write "
+        "each item's opening stock, movements and closing stock for a period.",
     )
     writing.add_argument("file", metavar="FILE", help="file to write")
     writing.add_argument(
-        "--what", choices=("levels", "items"), default="levels", help="data to export"
+        "--what", choices=("levels", "items", "report"), default="levels", help="data to export"
     )
     writing.add_argument(
         "--format",
@@ -104,10 +105,25 @@ def add_to(commands: Commands) -> None:
         "--separator", metavar="CHARACTER", help="CSV field separator (default: comma)"
     )
     add_moment(writing, "--at", "export the stock as it was at")
+    _add_report(writing)
     for parser, run in ((reading, _import), (writing, _export)):
         add_client(parser)
         add_partitions(parser)
         parser.set_defaults(run=run)
+
+
+def _add_report(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--since",
+        metavar="SEQ|TIME",
+        type=seq_or_time,
+        help="start a report at this seq or booking time; a date means the start of that day in "
+        "local time (default: the start of the history)",
+    )
+    add_moment(parser, "--until", "end a report with")
+    parser.add_argument(
+        "--by-location", action="store_true", help="give a report one row per item and location"
+    )
 
 
 def _add_orders(parser: argparse.ArgumentParser) -> None:
@@ -373,6 +389,9 @@ def _export(options: argparse.Namespace) -> int:
             format=format,
             for_excel=options.reader == "excel",
             at=options.at,
+            since=options.since,
+            until=options.until,
+            by_location=options.by_location,
             separator=_separator_of(options),
         ),
     )

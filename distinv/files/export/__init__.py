@@ -1,1 +1,1 @@
-"""Export of levels and items."""
+"""Export of levels, items and the stock report."""

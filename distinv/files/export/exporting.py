@@ -8,23 +8,19 @@ database rather than in memory.
 from __future__ import annotations
 
 import json
-import os
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import chain, compress, groupby
-from pathlib import Path
 from typing import Any
 
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.reorder_points import reorder_point_pages
-from distinv.errors import InvalidRequest, StorageError, Unavailable
+from distinv.errors import InvalidRequest, Unavailable
 from distinv.files.checking.barcodes import cell_of
-from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
-from distinv.files.parsing.cells import check_separator
-from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
+from distinv.files.export.export_file import ExportFile
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
@@ -61,46 +57,13 @@ def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
     return tuple(without_details) == COLUMNS["items"]
 
 
-def _check_options(what: str, format: str, separator: str | None, *, for_excel: bool) -> None:
-    """Raise InvalidRequest if an option of an export is invalid, or does not suit the format."""
-    if format not in ("csv", "jsonl", "xlsx"):
-        raise InvalidRequest(
-            Message("format must be csv, jsonl or xlsx, not {format!r:.60}", format=format)
-        )
-    check_separator(separator)
-    if format == "jsonl" and (for_excel or separator is not None):
-        raise InvalidRequest(
-            Message("for_excel and separator cannot be used with jsonl; use csv instead")
-        )
-    if what not in COLUMNS:
-        raise InvalidRequest(
-            Message("the argument 'what' must be levels or items, not {what!r:.60}", what=what)
-        )
-
-
 class ConsistentExport:
     """The rows collected so far for an export. The caller must close it."""
 
-    def __init__(
-        self,
-        path: str | os.PathLike[str],
-        what: str,
-        format: str,
-        *,
-        for_excel: bool = False,
-        separator: str | None = None,
-    ) -> None:
-        """Open the temporary database. Raises InvalidRequest if an argument is invalid."""
-        _check_options(what, format, separator, for_excel=for_excel)
+    def __init__(self, file: ExportFile, what: str) -> None:
+        """Open the temporary database for an export of `levels` or `items`."""
         self.what = what
-        self._format = format
-        self._path = Path(path)
-        if not self._path.name:
-            raise InvalidRequest(
-                Message("the export path {path!r} must include a file name", path=os.fspath(path))
-            )
-        self._for_excel = for_excel or format == "xlsx"
-        self._separator = separator or ","
+        self._file = file
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         self._rows.executescript(_SCHEMA)
 
@@ -116,7 +79,7 @@ class ConsistentExport:
                 add(page)
                 seqs.append(page.as_of)
 
-        if self.what == "items" or self._for_excel:
+        if self.what == "items" or self._file.for_excel:
             await store(paging.pages(backend, query_builders.list_items), self._put_items)
         if self.what == "items":
             await store(reorder_point_pages(backend), self._put_points)
@@ -150,7 +113,7 @@ class ConsistentExport:
             )
         after = None
         while True:
-            query = query_builders.past_stock(at, after, with_items=self._for_excel)
+            query = query_builders.past_stock(at, after, with_items=self._file.for_excel)
             page, items = await backend.query(query)
             self._put_items(items)
             self._put_levels(page)
@@ -199,46 +162,21 @@ class ConsistentExport:
         self._rows.executemany("REPLACE INTO points VALUES (?, nullif(max(?, -1), -1))", points)
 
     def write(self, seq: int) -> ExportReport:
-        """Write the export, and a JSON summary next to it with the seq and the digest.
-
-        Raises StorageError if writing fails, or InvalidRequest if the format cannot hold the data.
-        """
-        rows = self._items() if self.what == "items" else self._levels()
-        columns = next(rows)
-        if self._for_excel:
-            rows = spreadsheet_rows(columns, rows, is_csv=self._format == "csv")
-        summary_path = self._path.with_name(f"{self._path.name}.json")
-        try:
-            with replacing(summary_path) as summary, replacing(self._path) as part:
-                count = write_rows(
-                    part, self._format, columns, rows, self._separator, bom=self._for_excel
-                )
-                digest = digest_of(self._stock()) if self.what == "levels" else ""
-                metadata = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
-                summary.write_text(json.dumps(metadata) + "\n", "utf-8")
-                # A crash between the two renames must not leave the old summary with new rows.
-                summary_path.unlink(missing_ok=True)
-        except OSError as error:
-            raise StorageError(
-                Message(
-                    "cannot write {path} and {summary}: {cause}",
-                    path=str(self._path),
-                    summary=summary_path.name,
-                    cause=error.strerror,
-                )
-            ) from None
-        return ExportReport(os.fspath(self._path), count, seq, digest)
+        """Write the export. See `ExportFile.write` for the errors."""
+        if self.what == "items":
+            return self._file.write(self.what, self._items(), seq)
+        return self._file.write(self.what, self._levels(), seq, digest_of(self._stock()))
 
     def _levels(self) -> Iterator[Sequence[Any]]:
         """Yield the headings, then the levels with stock. Spreadsheets get names and units too."""
-        if not self._for_excel:
+        if not self._file.for_excel:
             yield COLUMNS["levels"]
             yield from self._rows.execute(f"SELECT sku, location, on_hand {_LEVELS}")
             return
         yield SPREADSHEET_COLUMNS
         rows = self._rows.execute(f"SELECT sku, name, location, on_hand, unit, scale {_LEVELS}")
         for sku, name, location, on_hand, unit, scale in rows:
-            yield sku, name, location, self._in_units(on_hand, scale), unit
+            yield sku, name, location, self._file.in_units(on_hand, scale), unit
 
     def _items(self) -> Iterator[Sequence[Any]]:
         """Yield the headings, and then the items.
@@ -247,29 +185,16 @@ class ConsistentExport:
         that a person can fill them in.
         """
         counts = self._rows.execute(f"SELECT sum(barcodes <> '[]'), count(point) {_ITEMS}")
-        is_included = [self._for_excel or bool(count) for count in counts.fetchone()]
+        is_included = [self._file.for_excel or bool(count) for count in counts.fetchone()]
         yield *COLUMNS["items"], *compress(DETAIL_COLUMNS, is_included)
         rows = self._rows.execute(f"SELECT * {_ITEMS}")
         for sku, name, unit, scale, others, barcodes, point in rows:
             attributes, discontinued = json.loads(others)
             codes = json.loads(barcodes)
-            barcode_cell = (codes or None) if self._format == "jsonl" else cell_of(codes)
-            point_cell = None if point is None else self._in_units(point, scale)
+            barcode_cell = (codes or None) if self._file.format == "jsonl" else cell_of(codes)
+            point_cell = None if point is None else self._file.in_units(point, scale)
             details = compress((barcode_cell, point_cell), is_included)
             yield sku, name, unit, scale, attributes, discontinued, *details
-
-    def _in_units(self, on_hand: int, scale: int) -> int | float | str:
-        """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""
-        if not scale:
-            return on_hand
-        if self._format != "csv" and on_hand < EXACT_IN_A_CELL:
-            return float(on_hand / 10**scale)  # Larger quantities would lose digits as floats.
-        whole, part = divmod(on_hand, 10**scale)
-        decimals = f"{part:0{scale}}".rstrip("0")
-        if len(decimals) == 3:
-            decimals += "0"  # Otherwise 1.125 could be read as 1125.
-        mark = "," if self._separator == ";" else "."
-        return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
 
     def _stock(self) -> Iterator[tuple[str, int]]:
         """Yield each SKU with its stock over all locations, from which the digest is computed."""

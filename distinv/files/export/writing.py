@@ -158,9 +158,9 @@ def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
     """
     if isinstance(value, dict):  # ASCII escapes would make the text up to six times as long.
         return json.dumps(value, sort_keys=True, ensure_ascii=False)
-    if isinstance(value, int) and value >= EXACT_IN_A_CELL:  # No exported number is negative.
+    if isinstance(value, int) and abs(value) >= EXACT_IN_A_CELL:
         value = str(value)
-    if isinstance(value, Numeral) and int(re.sub("[.,]", "", value)) < EXACT_IN_A_CELL:
+    if isinstance(value, Numeral) and int(re.sub("[-.,]", "", value)) < EXACT_IN_A_CELL:
         return value
     return as_text(value) if is_csv and isinstance(value, str) else value
 

@@ -8,7 +8,7 @@ from functools import partial
 from starlette.responses import Response
 
 from distinv.web.guards import ConcurrencyLimit
-from distinv.web.page import history, orders, overview, stocktakes
+from distinv.web.page import history, orders, overview, report, stocktakes
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Table
 from distinv.web.page.spreadsheets import attachment, csv_line
@@ -21,6 +21,7 @@ TABLES = {
     "stock": overview.table,
     "orders": orders.table,
     "history": history.table,
+    "report": report.table,
     "stocktake": stocktakes.table,
 }
 """The lists that can be downloaded. Each function reads its filters from the visit's query."""

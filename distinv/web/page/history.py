@@ -46,10 +46,8 @@ async def table(visit: Visit) -> Table:
 
 
 def _entries(visit: Visit) -> Fetch[LedgerEntry]:
-    _, sku = visit.language, sku_filter(visit)
-    since, until = _moment(visit, "from", DAY_START), _moment(visit, "to", DAY_END)
-    if since and until and since > until:
-        raise FormError(_("The first day is after the last day."))
+    sku = sku_filter(visit)
+    since, until = chosen_days(visit)
 
     async def fetch(after: Cursor | None, limit: int) -> Page[LedgerEntry]:
         return await visit.client.ledger(
@@ -65,6 +63,16 @@ def _entries(visit: Visit) -> Fetch[LedgerEntry]:
         )
 
     return fetch
+
+
+def chosen_days(visit: Visit) -> tuple[datetime | None, datetime | None]:
+    """Return the start of the day `from` and the end of the day `to`. Raises FormError."""
+    _ = visit.language
+    since = _moment(visit, "from", DAY_START)
+    until = _moment(visit, "to", DAY_END)
+    if since and until and since > until:
+        raise FormError(_("The first day is after the last day."))
+    return since, until
 
 
 def _moment(visit: Visit, name: str, of_day: time) -> datetime | None:

@@ -1,0 +1,94 @@
+"""The file that an export writes, with the options that all kinds of export share."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from distinv._util.messages import Message
+from distinv.errors import InvalidRequest, StorageError
+from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
+from distinv.files.parsing.cells import check_separator
+from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
+from distinv.model import ExportReport
+
+
+def _check_options(format: str, separator: str | None, *, for_excel: bool) -> None:
+    """Raise InvalidRequest if an option of an export is invalid, or does not suit the format."""
+    if format not in ("csv", "jsonl", "xlsx"):
+        raise InvalidRequest(
+            Message("format must be csv, jsonl or xlsx, not {format!r:.60}", format=format)
+        )
+    check_separator(separator)
+    if format == "jsonl" and (for_excel or separator is not None):
+        raise InvalidRequest(
+            Message("for_excel and separator cannot be used with jsonl; use csv instead")
+        )
+
+
+class ExportFile:
+    """A path and a format. Nothing is written until all rows are known."""
+
+    def __init__(
+        self, path: str | os.PathLike[str], format: str, *, for_excel: bool, separator: str | None
+    ) -> None:
+        """Raises InvalidRequest if an argument is invalid."""
+        _check_options(format, separator, for_excel=for_excel)
+        self.format = format
+        self.for_excel = for_excel or format == "xlsx"
+        self._separator = separator or ","
+        self._path = Path(path)
+        if not self._path.name:
+            raise InvalidRequest(
+                Message("the export path {path!r} must include a file name", path=os.fspath(path))
+            )
+
+    def write(
+        self, what: str, rows: Iterator[Sequence[Any]], seq: int, digest: str = ""
+    ) -> ExportReport:
+        """Write the rows, which start with the headings, and a JSON summary next to them.
+
+        Raises StorageError if writing fails, or InvalidRequest if the format cannot hold the data.
+        """
+        columns = next(rows)
+        if self.for_excel:
+            rows = spreadsheet_rows(columns, rows, is_csv=self.format == "csv")
+        summary_path = self._path.with_name(f"{self._path.name}.json")
+        try:
+            with replacing(summary_path) as summary, replacing(self._path) as part:
+                count = write_rows(
+                    part, self.format, columns, rows, self._separator, bom=self.for_excel
+                )
+                metadata = {"what": what, "rows": count, "seq": seq, "digest": digest}
+                summary.write_text(json.dumps(metadata) + "\n", "utf-8")
+                # A crash between the two renames must not leave the old summary with new rows.
+                summary_path.unlink(missing_ok=True)
+        except OSError as error:
+            raise StorageError(
+                Message(
+                    "cannot write {path} and {summary}: {cause}",
+                    path=str(self._path),
+                    summary=summary_path.name,
+                    cause=error.strerror,
+                )
+            ) from None
+        return ExportReport(os.fspath(self._path), count, seq, digest)
+
+    def in_units(self, quantity: int, scale: int) -> int | float | str:
+        """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""
+        if not scale:
+            return quantity
+        if self.format != "csv" and abs(quantity) < EXACT_IN_A_CELL:
+            return float(quantity / 10**scale)  # Larger quantities would lose digits as floats.
+        whole, part = divmod(abs(quantity), 10**scale)
+        if not part:
+            return int(quantity // 10**scale)
+        decimals = f"{part:0{scale}}".rstrip("0")
+        if len(decimals) == 3:
+            decimals += "0"  # Otherwise 1.125 could be read as 1125.
+        mark = "," if self._separator == ";" else "."
+        sign = "-" if quantity < 0 else ""
+        return Numeral(f"{sign}{whole}{mark}{decimals}")

@@ -1,0 +1,81 @@
+"""Choose the kind of an export, and check that the options belong to it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from datetime import datetime
+from typing import Any
+
+from attrs import frozen
+
+from distinv._util.messages import Message
+from distinv.api.backend import Backend
+from distinv.errors import InvalidRequest
+from distinv.files.export.export_file import ExportFile
+from distinv.files.export.exporting import COLUMNS, ConsistentExport
+from distinv.files.export.report import StockReport
+from distinv.model import ExportReport
+
+
+async def export(
+    backend: Backend,
+    file: ExportFile,
+    what: str,
+    *,
+    at: int | datetime | None,
+    since: int | datetime | None,
+    until: int | datetime | None,
+    by_location: bool,
+) -> ExportReport:
+    """Run an export. See `AsyncInventory.export`."""
+    if what == "report":
+        if at is not None:
+            raise InvalidRequest(Message("a report takes 'since' and 'until' instead of 'at'"))
+        report = StockReport(since, until, by_location=by_location)
+        if backend.is_partitioned and report.names_seq:
+            raise InvalidRequest(
+                Message("each partition has its own seqs, so 'since' and 'until' must be times")
+            )
+        return await backend.export(lambda: _ReportExport(file, report))
+    if what not in COLUMNS:
+        raise InvalidRequest(
+            Message(
+                "the argument 'what' must be report, levels or items, not {what!r:.60}", what=what
+            )
+        )
+    if since is not None or until is not None or by_location:
+        raise InvalidRequest(
+            Message("only a report has a period or rows by location; set 'what' to report")
+        )
+    if at is None:
+        return await backend.export(lambda: ConsistentExport(file, what))
+    with closing(ConsistentExport(file, what)) as snapshot:
+        seq = await snapshot.read_past(backend, at)
+        return await backend.run_blocking(lambda: snapshot.write(seq))
+
+
+@frozen
+class _ReportExport:
+    """A stock report in the form of an `Export`."""
+
+    _file: ExportFile
+    _report: StockReport
+
+    async def read(self, backend: Backend) -> int:
+        return await self._report.read(backend)
+
+    def exclude(self, sku: str) -> None:
+        """The item that describes the partitions has no stock, and therefore no row."""
+
+    def close(self) -> None:
+        """A report holds nothing but memory."""
+
+    def write(self, seq: int) -> ExportReport:
+        return self._file.write("report", self._rows(), seq)
+
+    def _rows(self) -> Iterator[Sequence[Any]]:
+        yield self._report.headings()
+        for row in self._report.rows():
+            cells = [self._file.in_units(quantity, row.scale) for quantity in row.quantities]
+            yield *row.labels, *cells
