@@ -24,6 +24,7 @@ from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import Effect, Kind, LineEffect
 from distinv.inventory.protocol.outcomes import CountRow, LevelRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
+from distinv.inventory.protocol.sellable import sellable_units
 from distinv.model import Change, Item, Level, Location
 
 RECENT_ROWS = 30
@@ -160,8 +161,11 @@ class StockCopy:
 
     # --- Reading ------------------------------------------------------------------------------
 
+    def _quantities(self, sku: str, location: str) -> _Quantities:
+        return _decode(self._levels.get(sku, {}).get(location, _NEVER_STOCKED))
+
     def level(self, sku: str, location: str) -> Level:
-        found = _decode(self._levels.get(sku, {}).get(location, _NEVER_STOCKED))
+        found = self._quantities(sku, location)
         return Level(
             sku,
             location,
@@ -177,17 +181,16 @@ class StockCopy:
         """Return an item's levels, sorted by location."""
         return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
 
-    def available(self, sku: str) -> int:
-        """Return the units available across all sellable locations."""
-        total = 0
-        for name, encoded in self._levels.get(sku, {}).copy().items():
+    def available(self, sku: str, names: Iterable[str] | None = None, keep: int = 0) -> int:
+        """Return the units that can be sold from the named locations, or from all."""
+        if names is None:
+            names = list(self._levels.get(sku, ()))  # Another thread may add a level.
+        locations = {}
+        for name in names:
             location = self.locations.get(name)
-            if location is not None and location.sellable:
-                level = _decode(encoded)
-                surplus = level.on_hand - level.reserved - level.committed - level.waiting
-                if surplus > 0:
-                    total += surplus
-        return total
+            if location is not None:
+                locations[name] = location
+        return sellable_units(sku, locations, self._quantities, keep)
 
     def shortage(self, sku: str) -> Selection | None:
         """Return "sold-out", "low" or None for an item. A discontinued item always gives None."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from typing import Self
@@ -18,6 +18,7 @@ import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
+from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
@@ -41,6 +42,7 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
+from distinv.inventory.protocol.queries import AvailableQuery, SurplusQuery
 from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0
@@ -52,6 +54,11 @@ _RETRY_S = 1.0
 _PAUSE_S = 0.1
 """Pause between queries once the copy has caught up, so that each response covers more changes."""
 _LEADER_CHANGES_KEPT = 3
+WRONG_CLIENT = (
+    "wrong kind of client: use distinv.LiveStock with a distinv.InventoryClient, and "
+    "distinv.sync.LiveStock with a distinv.sync.InventoryClient; an InventoryStore is already "
+    "local, so read it directly"
+)
 
 
 class RenewedTimeout(float):
@@ -86,10 +93,7 @@ class LiveReads(ABC):
         Raises:
             UnknownItem: The item does not exist.
         """
-        item = self.copy.items.get(sku)
-        if item is None:
-            raise UnknownItem(f"There is no item {sku!r:.80}.")
-        return item
+        return _find_item(self.copy, sku)
 
     def level(self, sku: str, location: str = MAIN) -> Level:
         """Return the stock of one SKU at one location.
@@ -98,33 +102,63 @@ class LiveReads(ABC):
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        self.get_item(sku)
-        if location not in self.copy.locations:
-            raise UnknownLocation(f"There is no location {location!r:.80}.")
-        return self.copy.level(sku, location)
+        copy = self.copy
+        _find_item(copy, sku)
+        _check_location(copy, location)
+        return copy.level(sku, location)
 
-    def available(self, sku: str, *, location: str | None = None) -> int:
+    def available(
+        self,
+        sku: str,
+        *,
+        location: str | None = None,
+        locations: Sequence[str] | None = None,
+        keep: int = 0,
+    ) -> int:
         """Return the number of units of an item that can be sold.
 
         Args:
             sku: SKU of the item.
             location: Count only this location, instead of all. A location that is not sellable
                 counts as 0.
+            locations: Count only these locations. Cannot be combined with `location`.
+            keep: Number of available units to leave at each location, as a safety stock.
 
         Raises:
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        if location is None:
-            self.get_item(sku)
-            return self.copy.available(sku)
-        level, location_row = self.level(sku, location), self.copy.locations.get(location)
-        return level.available if location_row is not None and location_row.sellable else 0
+        copy = self.copy
+        _find_item(copy, sku)
+        names: Sequence[str] | None = None if location is None else [location]
+        if locations is not None or type(keep) is not int or keep:
+            # The client's builder validates these arguments, so that both accept the same values.
+            query = query_builders.available(
+                sku, location=location, locations=locations, keep=keep
+            ).query
+            assert isinstance(query, AvailableQuery | SurplusQuery)
+            names = query.locations
+            keep = query.keep if isinstance(query, SurplusQuery) else 0
+        for name in names or ():
+            _check_location(copy, name)
+        return copy.available(sku, names, keep)
 
     def iter_levels(self) -> Iterator[Level]:
         """Iterate over all levels with stock on hand, sorted by SKU and location."""
         copy = self.copy
         return (level for sku in sorted(copy.items) for level in copy.levels(sku) if level.on_hand)
+
+
+def _find_item(copy: StockCopy, sku: str) -> Item:
+    item = copy.items.get(sku)
+    if item is None:
+        raise UnknownItem(f"There is no item {sku!r:.80}.")
+    return item
+
+
+def _check_location(copy: StockCopy, name: str) -> None:
+    if name not in copy.locations:
+        raise UnknownLocation(f"There is no location {name!r:.80}.")
 
 
 class LiveStock(LiveReads):
@@ -143,7 +177,7 @@ class LiveStock(LiveReads):
         client: Client of the cluster to copy.
 
     Raises:
-        ConfigError: The client is a `PartitionedClient`.
+        ConfigError: The client is a `PartitionedClient`, a blocking client or a store.
     """
 
     def __init__(self, client: InventoryClient) -> None:
@@ -153,6 +187,8 @@ class LiveStock(LiveReads):
                 "a LiveStock works with only one cluster; create a separate LiveStock for each "
                 "client in .partitions"
             )
+        if not hasattr(self._backend, "require_driver"):  # Only an asynchronous client has one.
+            raise ConfigError(WRONG_CLIENT)
         self._client = client
         self._copy: StockCopy | None = None
         self._error: DistinvError | None = None

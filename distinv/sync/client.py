@@ -10,6 +10,7 @@ import os
 import sys
 import warnings
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from types import TracebackType
@@ -33,7 +34,7 @@ from distinv.client.loop_thread import LoopThread
 from distinv.client.status import KnownServer
 from distinv.config import SECOND, Config
 from distinv.discovery.api import DiscoveryFactory
-from distinv.errors import ConfigError, DistinvError
+from distinv.errors import ConfigError, DistinvError, Unavailable
 from distinv.inventory.protocol.queries import History
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Receipt
@@ -335,51 +336,85 @@ def borrow(
     return made
 
 
+class _ProcessStock:
+    """The `LiveStock` of one process, and the single wait that all of its readers share."""
+
+    def __init__(self, client: client.InventoryClient) -> None:
+        self.stock = live.LiveStock(client)
+        self.has_timed_out = False
+        self._backend = backend_of(client)
+        self._waiting: anyio.Lock | None = None
+
+    async def wait_once(self) -> None:
+        """Wait for the first load, unless another reader has already waited in vain.
+
+        This runs in the client's loop, so the wait also counts if its reader is interrupted.
+        """
+        timeout = self._backend.timeout_us / SECOND
+        if self._backend.has_default_timeout:
+            timeout = live.RenewedTimeout(timeout)
+        if self._waiting is None:
+            self._waiting = anyio.Lock()
+        async with self._waiting:
+            if self.has_timed_out:
+                return
+            try:
+                await self.stock.wait(timeout=timeout)
+            except Unavailable:
+                self.has_timed_out = True
+
+
 class LiveStock(live.LiveReads):
     """Blocking version of `distinv.LiveStock`, which any thread may read.
 
     It starts on first use in each process, and runs in the client's thread until the client is
-    closed. A read waits for the first load, and raises `Unavailable` if the client's timeout
-    expires first. If the client was created without a `timeout`, the wait continues for as long as
-    the load advances. After the first load, reads never wait.
+    closed. Reads wait for the first load, but only once per process, for the client's timeout. If
+    the client was created without a `timeout`, that wait continues for as long as the load
+    advances. Afterward, reads raise `Unavailable` at once until the load has finished. A forked
+    process instead serves its parent's copy, if there is one, and `is_current` is false.
 
     Args:
-        client: Blocking client of the cluster to copy.
+        client: Blocking client of the cluster to copy. With any other kind of client or a store,
+            reads raise `ConfigError`.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._backend = backend_of(client)
-        self._running: dict[int, live.LiveStock] = {}
-        """The running `LiveStock` of each process, by process id."""
+        self._running: dict[int, _ProcessStock] = {}
+        """The stock of this process and of its ancestors, by process key, oldest first."""
 
-    def _live(self) -> live.LiveStock:
-        """Return this process's `LiveStock`, starting it in the client's loop on first use."""
+    def _live(self) -> _ProcessStock:
+        """Return this process's stock, starting it in the client's loop on first use."""
+        if not isinstance(self._backend, ThreadBackend):
+            raise ConfigError(live.WRONG_CLIENT)
         connection = self._backend.connection()
         process = process_key()
         if process not in self._running:
             connection.wait_until_open()
-            made = live.LiveStock(connection.client)
+            made = _ProcessStock(connection.client)
             if self._running.setdefault(process, made) is made:  # Another thread may be first.
-                connection.portal.start_task_soon(partial(live.follow, made))
+                connection.portal.start_task_soon(partial(live.follow, made.stock))
         return self._running[process]
 
     @property
     def copy(self) -> StockCopy:
-        running = self._live()
-        if not running.is_loaded:
-            backend = backend_of(self._backend.connection().client)
-            timeout = backend.timeout_us / SECOND
-            if backend.has_default_timeout:
-                timeout = live.RenewedTimeout(timeout)
-            self.wait(timeout=timeout)
-        return running.copy
+        own = self._live()
+        if own.stock.is_loaded:
+            return own.stock.copy
+        if not own.has_timed_out:
+            self._backend.connection().portal.call(own.wait_once)
+        # Only an outage leads to an older copy. A revoked credential, for example, must raise.
+        for process in reversed(self._running.values()):
+            with suppress(Unavailable):
+                return process.stock.copy
+        return own.stock.copy
 
     @property
     def is_current(self) -> bool:
         """Whether the data is up to date, as confirmed within the last three seconds by a server
         that has a leader.
         """
-        return self._live().is_current
+        return self._live().stock.is_current
 
     def wait(self, seq: int = 0, *, timeout: float | timedelta = live.DEFAULT_TIMEOUT) -> None:
         """Wait until the copy is loaded and reflects a given command.
@@ -393,5 +428,5 @@ class LiveStock(live.LiveReads):
             Unavailable: The copy did not reach `seq` in time.
             ConfigError: The client is closed or has failed.
         """
-        running = self._live()
+        running = self._live().stock
         self._backend.connection().portal.call(lambda: running.wait(seq, timeout=timeout))

@@ -77,6 +77,7 @@ from distinv.inventory.protocol.queries import (
     UnknownNamesQuery,
 )
 from distinv.inventory.protocol.rejections import Reason, error_of, reason_of
+from distinv.inventory.protocol.sellable import sellable_units
 from distinv.inventory.protocol.split_sheets import LAST_HALF, is_mark, key_of_half
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
@@ -234,12 +235,7 @@ class Reader:
             locations = tables.possible_locations(item)
         else:
             locations = {name: tables.location(name) for name in query.locations}
-        total = 0
-        for name in locations:
-            if locations[name].sellable:
-                available = tables.level(query.sku, name).available
-                if available > keep:
-                    total += available - keep
+        total = sellable_units(query.sku, locations, tables.level, keep)
         return Number(self.seq, min(total, COUNT_MAX))
 
     def item(self, query: ItemQuery) -> Items:
