@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from distinv import calls as calls
     from distinv._util.version import __version__ as __version__
     from distinv.api.calls import CommandOptions as CommandOptions
+    from distinv.api.ended_reservations import ReservationEndedWarning as ReservationEndedWarning
     from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
     from distinv.api.query_builders import ReadOptions as ReadOptions
@@ -126,6 +127,7 @@ else:
         "distinv._util.version": "__version__",
         "distinv.api.calls": "CommandOptions",
         "distinv.api.json_values": "to_json",
+        "distinv.api.ended_reservations": "ReservationEndedWarning",
         "distinv.api.locations": "LocationReopenedWarning",
         "distinv.api.query_builders": "ReadOptions",
         "distinv.store.inventory_store": "InventoryStore",

@@ -30,6 +30,7 @@ from distinv.api.builders.stock import *  # noqa: F403
 from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.corrections import warn_if_not_restocked
 from distinv.api.count_sheets import is_sheet, record_sheet
+from distinv.api.ended_reservations import warn_if_ended
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
 from distinv.api.unused_times import may_ignore_time, warn_of_unused_times
@@ -133,5 +134,7 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
         )
         with reading_replayed_result(call.idempotency_key):
             now: Any = await backend.query(get(value.id, timeout=timeout))
+        if isinstance(now, Reservation):
+            warn_if_ended(call.operations[0], now)
         value = evolve(now, replayed=True)
     return value

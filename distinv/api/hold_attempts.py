@@ -1,24 +1,27 @@
-"""Decide what a failed `hold` block may release, when attempts with one key share a reservation.
+"""Decide what a failed `hold` block may release, when other code shares its reservation.
 
-Invariant: once an attempt has been told that the reservation is committed, no other attempt
-releases it.
+That code is another attempt with the same key, or anything that knows the id, such as a webhook.
+
+Invariant: once such code has been told that the reservation is committed, the block does not
+release it. A commit is the block's own only if it comes from the thread or task that entered it.
 
 The server decides each race. It counts the commits of a reservation, and rejects a release if there
 are more than the block has sent.
 
-That is not enough if the outcome of a commit is unknown, or before protocol 4. Then only the first
-attempt releases, under an idempotency key that every later attempt uses up before it begins.
+That is not enough if the block's commit was interrupted, or before protocol 4. Then only the first
+attempt releases, under an idempotency key that every later attempt uses up before it begins. This
+protects those attempts, but can miss a commit that another client sends outside `hold`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import TypeVar
 from uuid import UUID
 
-from attrs import define, evolve
+from attrs import Factory, define, evolve
 
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
@@ -29,6 +32,8 @@ from distinv.api.query_builders import get_reservation
 from distinv.api.values import closed_error, reading_replayed_result
 from distinv.errors import (
     IdempotencyKeyReused,
+    OutcomeUnknown,
+    PermissionDenied,
     Refused,
     ReservationClosed,
     Unavailable,
@@ -36,14 +41,32 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import Commit, Kind
 from distinv.inventory.protocol.outcomes import Accepted, State
-from distinv.model import Reservation
+from distinv.model import Receipt, Reservation
 
 T = TypeVar("T")
 
 OPEN_ATTEMPTS: list[HoldAttempt] = []
-"""The open blocks with a key, in all threads."""
-_enclosing: ContextVar[tuple[HoldAttempt, ...]] = ContextVar("holds", default=())
-"""The blocks with a key that the current thread or task has entered."""
+"""The open blocks, in all threads."""
+_probe: ContextVar[None] = ContextVar("hold")
+
+
+class _Owner:
+    """The thread, task or greenlet that created this object.
+
+    Each of these has its own `Context`. A child inherits the values of context variables, so they
+    cannot identify the owner, but a token is valid only in the very context that created it.
+    """
+
+    def __init__(self) -> None:
+        self._token = _probe.set(None)
+
+    def is_running(self) -> bool:
+        try:
+            _probe.reset(self._token)
+        except (ValueError, RuntimeError):  # The latter means that the owner is in this method too.
+            return False
+        self._token = _probe.set(None)
+        return True
 
 
 @define(eq=False)
@@ -53,6 +76,10 @@ class HoldAttempt:
     backend: Backend
     reservation: Reservation
     key: str | UUID | None
+    owner: _Owner = Factory(_Owner)
+    has_foreign_commit: bool = False
+    """Whether another thread or task has sent a commit through this client."""
+    has_released: bool = False
     has_rival: bool = False
     """Whether another attempt uses this client, so that a commit could be from either."""
     committed_first: bool = False
@@ -61,16 +88,13 @@ class HoldAttempt:
     """Number of this attempt's commits that are known to have been applied."""
     commits_in_doubt: int = 0
     """Number of this attempt's commits that are in flight, or whose outcome is unknown."""
+    keys_in_doubt: list[str] = Factory(list)
+    """The keys with which `resolve` can settle some of those commits."""
 
     @contextmanager
     def observing(self) -> Iterator[None]:
         """Observe the commits that the client sends while the block is open."""
-        if self.key is None:  # No other attempt can get the same reservation.
-            yield
-            return
         OPEN_ATTEMPTS.append(self)
-        still_open = [outer for outer in _enclosing.get() if outer in OPEN_ATTEMPTS]
-        _enclosing.set((self, *still_open))
         for other in _attempts(self.backend, {self.reservation.id}):
             if other is not self:
                 self.has_rival = True
@@ -111,12 +135,11 @@ class HoldAttempt:
         return self.reservation if latest.replayed else latest
 
     async def undo(self, release: Callable[..., Awaitable[object]]) -> None:
-        """Release the reservation, unless another attempt may rely on its commit."""
+        """Release the reservation, unless other code may rely on its commit."""
         reservation = self.reservation
-        if self.key is None:
-            await release(reservation)
-            return
-        is_alone = not reservation.replayed and not self.has_rival
+        is_alone = not (reservation.replayed or self.has_rival or self.has_foreign_commit)
+        if is_alone:
+            await self._forget_lost_commits()
         # A commit in doubt may not have been applied, and then its place in the count could hide
         # another attempt's commit. Only the first attempt may claim it, and only under the guard.
         in_doubt = self.commits_in_doubt if is_alone else 0
@@ -125,34 +148,36 @@ class HoldAttempt:
         try:
             await release(reservation, if_held=True, idempotency_key=guard)
         except VersionMismatch:  # Servers do not count commits before protocol 4.
-            if is_alone and await self._has_no_foreign_commit(in_doubt):
-                await release(reservation, idempotency_key=self._guard)
+            if not is_alone or not await self._has_no_foreign_commit(in_doubt):
+                return
+            await release(reservation, idempotency_key=self._guard)
         finally:
             own_commits.reset(token)
+        self.has_released = True
+
+    async def _forget_lost_commits(self) -> None:
+        """Stop claiming the commits in doubt that turn out not to have been applied."""
+        for key in self.keys_in_doubt:
+            with suppress(PermissionDenied):
+                outcome = await self.backend.resolve(key, None)
+                if not isinstance(outcome, Receipt):
+                    self.commits_in_doubt -= 1
 
     async def _has_no_foreign_commit(self, in_doubt: int) -> bool:
         """Return whether the reservation is still held, or was committed by this attempt."""
         if self.committed_first or in_doubt:
             return True
-        current = await self.backend.query(get_reservation(self.reservation))
+        try:
+            current = await self.backend.query(get_reservation(self.reservation))
+        except PermissionDenied:  # A till that may not read learns the state from a no-op.
+            current = await self.backend.send(extend(self.reservation, ttl=1e-6), None)
         return current.state == "held"
 
-    def is_caller(self) -> bool:
-        """Return whether the commit that is being sent counts as one by this attempt.
-
-        The first attempt may leave its first commit to another thread. Any other commit counts only
-        if it is sent from within the block.
-        """
-        if self.has_rival:
-            return False
-        has_sent_commit = self.commits or self.commits_in_doubt
-        if not self.reservation.replayed and not has_sent_commit:
-            return True
-        return self in _enclosing.get()
-
     @property
-    def _guard(self) -> str:
+    def _guard(self) -> str | None:
         """The idempotency key for which the first attempt's release and all retries compete."""
+        if self.key is None:
+            return None  # There can be no retry.
         return f"distinv-hold/{self.reservation.id}/retried"
 
 
@@ -171,6 +196,11 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     except (Refused, Unavailable):  # Only these errors prove that the command was not applied.
         for attempt in callers:
             attempt.commits_in_doubt -= 1
+        raise
+    except OutcomeUnknown as error:
+        if error.idempotency_key:
+            for attempt in callers:
+                attempt.keys_in_doubt.append(error.idempotency_key)
         raise
     if accepted.replayed and Kind.RESERVE in kinds:
         _note_rival(backend, accepted)
@@ -197,14 +227,16 @@ def _attempts(backend: Backend, reservation_ids: set[int]) -> list[HoldAttempt]:
 
 
 def _callers(backend: Backend, committed_ids: list[int]) -> list[HoldAttempt]:
-    """Return the attempt that sends each commit of a command, where that is known.
+    """Return the attempt that sends each commit of a command, and tell the others about it.
 
     An attempt is listed once for each of its commits, because the server counts them all.
     """
     callers = []
     for reservation_id in committed_ids:
         for attempt in _attempts(backend, {reservation_id}):
-            if attempt.is_caller():
+            if not attempt.owner.is_running():
+                attempt.has_foreign_commit = True
+            elif not attempt.has_rival:
                 callers.append(attempt)
     return callers
 
@@ -220,6 +252,8 @@ async def _check_not_released(attempt: HoldAttempt, key: str | None, timeout: Ti
 
     A replayed commit succeeds even after a release, so ask again before the block takes a payment.
     """
+    if attempt.key is None:
+        return  # No other attempt can have released it.
     try:
         with reading_replayed_result(key):
             await attempt.backend.send(extend(attempt.reservation), timeout)

@@ -5,7 +5,6 @@ This module does no I/O.
 
 from __future__ import annotations
 
-import inspect
 import warnings
 from collections.abc import Iterable
 from typing import Any, TypeVar
@@ -13,6 +12,7 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from distinv.api.builders.base import Call
+from distinv.api.caller_warnings import frames_to_caller
 from distinv.inventory.protocol.commands import (
     DeleteLocation,
     EnsureLocation,
@@ -74,15 +74,4 @@ def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
                 f"put_location made the existing location {name!r} sellable. Pass sellable=None "
                 "to leave an existing location unchanged, or sellable=True if this is intended."
             )
-            warnings.warn(message, LocationReopenedWarning, stacklevel=_frames_to_caller())
-
-
-_METHOD_PACKAGES = ("distinv.api", "distinv.methods", "distinv.store")
-
-
-def _frames_to_caller() -> int:
-    """Return the `stacklevel` of the first frame outside the public method."""
-    level, frame = 0, inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__package__") in _METHOD_PACKAGES:
-        level, frame = level + 1, frame.f_back
-    return level
+            warnings.warn(message, LocationReopenedWarning, stacklevel=frames_to_caller())

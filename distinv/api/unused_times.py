@@ -8,9 +8,8 @@ sales twice. Only the caller knows which is meant, so the command keeps its effe
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from contextvars import ContextVar
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -18,6 +17,7 @@ from weakref import WeakKeyDictionary
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.caller_warnings import collector
 from distinv.config import SECOND
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import (
@@ -74,8 +74,6 @@ _UNCHECKED = (
     "for all shelves of an item. Omit the time for current quantities."
 )
 
-_collector: ContextVar[list[str] | None] = ContextVar("unused_times", default=None)
-
 
 class _Period(NamedTuple):
     """The time between a stated time and the one that was used instead."""
@@ -96,16 +94,6 @@ class _Checks(NamedTuple):
 
 
 _checks: WeakKeyDictionary[Backend, _Checks] = WeakKeyDictionary()
-
-
-@contextmanager
-def collecting_warnings(warnings: list[str]) -> Iterator[None]:
-    """Append this task's warnings to a list instead of logging them, for a remote caller."""
-    token = _collector.set(warnings)
-    try:
-        yield
-    finally:
-        _collector.reset(token)
 
 
 def may_ignore_time(operations: Sequence[Operation]) -> bool:
@@ -202,7 +190,7 @@ def _admit_check(backend: Backend, now_us: int) -> bool:
     if needed <= _CHECKS_PER_MINUTE:
         return True
     # One warning is enough for a log, but remote callers do not see each other's responses.
-    if needed == _CHECKS_PER_MINUTE + 1 or _collector.get() is not None:
+    if needed == _CHECKS_PER_MINUTE + 1 or collector.get() is not None:
         _warn(_UNCHECKED)
     return False
 
@@ -239,7 +227,7 @@ def _is_change_in(periods: _Periods, entry: LedgerEntry) -> bool:
 
 
 def _warn(message: str) -> None:
-    warnings = _collector.get()
+    warnings = collector.get()
     if warnings is None:
         LOGGER.warning("%s", message)
     else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
+from distinv.api.caller_warnings import collecting_warnings
 from distinv.api.calls import CommandOptions
 from distinv.api.hold_attempts import HoldAttempt
 from distinv.model import MAIN, Lines, Reservation
@@ -33,10 +35,13 @@ async def hold(
 ) -> AsyncIterator[Reservation]:
     """Reserve units for a `with` block, and release them if the block raises an exception.
 
-    Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-    the block raises an exception, even a committed reservation is released, but never one
-    that another attempt with the same idempotency key has committed. See "Repeated checkouts"
-    in the manual. On an asynchronous client, use `async with`.
+    Use this for carts only, and see "Checkout" in the manual for payments. After the block, the
+    reservation stays held until you commit it or it expires. On an asynchronous client, use
+    `async with`.
+
+    A failing block keeps a reservation that another thread, task or client has committed, even
+    a thread or task that the block started. It releases one that only the block itself has
+    committed, but this is deprecated, and issues a `DeprecationWarning`.
 
     Args:
         lines: Quantities to reserve, as for `reserve`.
@@ -55,9 +60,16 @@ async def hold(
         ReservationClosed: The idempotency key was already used for a reservation that has since
             ended.
     """
-    reservation = await inventory.reserve(
-        lines, ttl=ttl, location=location, locations=locations, split=split, keep=keep, **options
-    )
+    with collecting_warnings([]):  # `join` raises an error for a reservation that has ended.
+        reservation = await inventory.reserve(
+            lines,
+            ttl=ttl,
+            location=location,
+            locations=locations,
+            split=split,
+            keep=keep,
+            **options,
+        )
     attempt = HoldAttempt(backend_of(inventory), reservation, options.get("idempotency_key"))
     with attempt.observing():
         reservation = await attempt.join(options.get("timeout"))
@@ -65,6 +77,7 @@ async def hold(
             yield reservation
         except BaseException:
             await attempt.backend.release_on_error(partial(attempt.undo, inventory.release))
+            _warn_if_commit_was_released(attempt)
             raise
 
 
@@ -81,7 +94,8 @@ def blocking_hold(
     async def release(reservation: Reservation, **options: Any) -> None:
         inventory.release(reservation, **options)
 
-    reservation = inventory.reserve(lines, **arguments)
+    with collecting_warnings([]):  # `join` raises an error for a reservation that has ended.
+        reservation = inventory.reserve(lines, **arguments)
     attempt = HoldAttempt(backend_of(inventory), reservation, arguments.get("idempotency_key"))
     with attempt.observing():
         reservation = run_now(attempt.join(arguments.get("timeout")))
@@ -89,4 +103,16 @@ def blocking_hold(
             yield reservation
         except BaseException:
             run_now(attempt.backend.release_on_error(partial(attempt.undo, release)))
+            _warn_if_commit_was_released(attempt)
             raise
+
+
+def _warn_if_commit_was_released(attempt: HoldAttempt) -> None:
+    """Call this only after the release, because a filter can turn the warning into an error."""
+    if attempt.has_released and attempt.commits:
+        warnings.warn(
+            "hold released a reservation that its block had committed. This is deprecated, because "
+            "the order may be paid: commit after the block, and call release if the payment fails.",
+            DeprecationWarning,
+            stacklevel=4,  # Skip the generator and its context manager.
+        )

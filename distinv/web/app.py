@@ -20,8 +20,8 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from distinv.api.caller_warnings import collecting_warnings
 from distinv.api.json_values import as_json
-from distinv.api.unused_times import collecting_warnings
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownItem

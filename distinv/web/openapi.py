@@ -54,7 +54,7 @@ RESPONSE_HEADERS = {
     "Content-Disposition": "Suggested name of the file.",
     "Retry-After": "With status 503 or 429, the number of seconds to wait before retrying.",
     "WWW-Authenticate": "With status 401, the required type of credential.",
-    WARNING_HEADER: "Warns that a closed location was reopened because `sellable` was omitted.",
+    WARNING_HEADER: "Warns of a reopened location, or of a replayed reservation that has ended.",
 }
 _ERRORS = [
     each
@@ -163,7 +163,7 @@ def _success_headers(operation: Operation) -> dict[str, Any]:
         names.append("Location")
     if operation.media in EXPORT_MEDIA.values():
         names.append("Content-Disposition")
-    if operation.name in ("put_location", "execute"):  # Only these can reopen a location.
+    if operation.name in ("put_location", "execute", "reserve", "backorder", "commit"):
         names.append(WARNING_HEADER)
     return _headers(*names)
 

@@ -39,6 +39,8 @@ from distinv.methods.async_inventory import AsyncInventory
 from distinv.testing import MemoryCluster
 from distinv.wire.batch import ClusterSettings
 
+pytestmark = pytest.mark.filterwarnings("ignore:hold released:DeprecationWarning")
+
 VASE = {"VASE": 1}
 KEYS = map(str, count())
 COMMITS = {
@@ -212,10 +214,6 @@ def test_block_releases_a_reservation_that_it_created_as_committed(store):
     assert store.get_reservation(cart).state == "released"
 
 
-def test_commit_in_a_child_thread_belongs_to_the_block(store):
-    assert fails_in(store, lambda cart: in_thread(store.commit, cart.id)) == "released"
-
-
 def test_retry_does_not_own_the_commit_of_an_earlier_attempt_in_another_thread(store):
     first = store.reserve(VASE, idempotency_key="order")
     assert fails_in(store, lambda cart: in_thread(store.commit, first)) == "committed"
@@ -365,8 +363,7 @@ async def test_cancelled_block_on_partitions(upgraded, monkeypatch):
             with anyio.CancelScope() as scope:
                 async with shop.hold(VASE, idempotency_key=key) as cart:
                     if commits:
-                        async with anyio.create_task_group() as children:
-                            children.start_soon(shop.commit, cart)
+                        await shop.commit(cart)
                     if is_doubled:
                         async with other.hold(VASE, idempotency_key=key) as same:
                             await other.commit(same)

@@ -2,16 +2,32 @@
 
 from __future__ import annotations
 
+import warnings
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 
+import anyio
 import pytest
 from inventory_kit import intercept
 
-from distinv import InventoryStore, Rejected, ReservationClosed, Unavailable, VersionMismatch, calls
+from distinv import (
+    InventoryStore,
+    OutcomeUnknown,
+    Rejected,
+    ReservationClosed,
+    ReservationEndedWarning,
+    Unavailable,
+    VersionMismatch,
+    calls,
+)
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.hold_attempts import HoldAttempt
 from distinv.inventory.protocol.commands import Command, Kind
+from distinv.testing import MemoryCluster
+
+pytestmark = pytest.mark.filterwarnings("ignore:hold released:DeprecationWarning")
 
 VASE = {"VASE": 1}
 
@@ -136,3 +152,75 @@ def test_on_older_servers_block_leaves_a_reservation_that_other_code_has_receive
         old_store.commit(old_store.reserve(VASE, idempotency_key="order"))
         raise Declined
     assert old_store.get_reservation(cart).state == "committed"
+
+
+@pytest.mark.parametrize("key", [None, "order"])
+@pytest.mark.parametrize("commits_too", [False, True])
+@pytest.mark.parametrize("servers", ["store", "old_store"])
+def test_block_leaves_the_commit_of_a_thread_that_it_started(request, servers, key, commits_too):
+    store = request.getfixturevalue(servers)
+    with suppress(Declined), store.hold(VASE, idempotency_key=key) as cart:
+        if commits_too:
+            store.commit(cart)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(copy_context().run, store.commit, cart).result()
+        raise Declined
+    assert store.get_reservation(cart).state == "committed"
+
+
+@pytest.mark.anyio
+async def test_block_releases_its_own_commit_but_not_that_of_a_child_task():
+    async def checkout(in_child):
+        with suppress(Declined):
+            async with shop.hold(VASE) as cart:
+                async with anyio.create_task_group() as children:
+                    if in_child:
+                        children.start_soon(shop.commit, cart)
+                    else:
+                        await shop.commit(cart)
+                raise Declined
+        return (await shop.get_reservation(cart)).state
+
+    async with MemoryCluster(1) as cluster, cluster.client() as shop:
+        await shop.execute([calls.put_item("VASE"), calls.receive({"VASE": 2})])
+        assert await checkout(in_child=True) == "committed"
+        with pytest.deprecated_call() as caught:
+            assert await checkout(in_child=False) == "released"
+        assert caught[0].filename == __file__
+
+
+def test_lost_commit_does_not_hide_one_that_arrives_just_before_the_release(store):
+    def interfere(send, call, timeout):
+        if call.operations[0].kind == Kind.COMMIT:
+            raise OutcomeUnknown(idempotency_key="lost")
+        if call.operations[0].kind == Kind.RELEASE:
+            send(calls.commit(cart), timeout)
+        return send(call, timeout)
+
+    intercept(store, "send", interfere)
+    with suppress(OutcomeUnknown), store.hold(VASE) as cart:
+        store.commit(cart)
+    assert store.get_reservation(cart).state == "committed"
+
+
+def test_deprecation_as_an_error_does_not_skip_the_release(store):
+    def checkout():
+        with store.hold(VASE) as cart:
+            store.commit(cart)
+            raise Declined
+
+    with warnings.catch_warnings(action="error"), pytest.raises(DeprecationWarning):
+        checkout()
+    assert store.available("VASE") == 9
+
+
+def test_replay_of_a_released_reservation_warns_in_reserve_and_raises_in_hold(store):
+    for _ in range(2):
+        cart = store.reserve(VASE, idempotency_key="order")
+    for _ in range(2):
+        store.release(cart, idempotency_key="cancel")
+    with pytest.warns(ReservationEndedWarning, match="released") as caught:
+        store.reserve(VASE, idempotency_key="order")
+    assert caught[0].filename == __file__
+    with pytest.raises(ReservationClosed), store.hold(VASE, idempotency_key="order"):
+        pass

@@ -47,7 +47,8 @@ def reserve(
     """Reserve units for a limited time, for all lines or none.
 
     The units stay on hand, but are unavailable to other orders. They are released automatically
-    when the reservation expires.
+    when the reservation expires. In a checkout, the idempotency key is the attempt, and the
+    reference is the order. See "Checkout" in the manual.
 
     Args:
         lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
@@ -63,7 +64,8 @@ def reserve(
 
     Returns:
         The new reservation. If the idempotency key was already used, the original reservation is
-        returned in its current state, so it may have expired.
+        returned in its current state. If it is released or expired, a `ReservationEndedWarning`
+        is issued.
 
     Raises:
         InsufficientStock: Too few units are available. The error lists every shortage.

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import sys
+from functools import partial
 from typing import TYPE_CHECKING
 
 from distinv.cli.inventory.common import (
@@ -49,7 +51,7 @@ def _add_orders(commands: Commands) -> None:
     reserve = add_command(
         commands,
         "reserve",
-        sends("reserve", _show),
+        partial(_send_and_warn, "reserve"),
         "reserve units for a limited time (all lines or none)",
     )
     add_lines(reserve, "an item and the quantity to reserve")
@@ -65,7 +67,7 @@ def _add_orders(commands: Commands) -> None:
     backorder = add_command(
         commands,
         "backorder",
-        sends("backorder", _show),
+        partial(_send_and_warn, "backorder"),
         "order units that need not be in stock yet",
     )
     add_lines(backorder, "an item and the quantity to order")
@@ -88,7 +90,7 @@ def _add_changes(commands: Commands) -> None:
             ("extend", sends("extend", _show), "extend the deadline of a reservation"),
             (
                 "commit",
-                sends("commit", _show),
+                partial(_send_and_warn, "commit"),
                 "commit a reservation, so that it no longer expires",
             ),
             ("release", sends("release", _show), "cancel all or part of a reservation"),
@@ -140,6 +142,17 @@ def _add_ttl(parser: argparse._ActionsContainer) -> None:
         default="15m",
         help="time until the reservation expires, such as 90 (seconds), 15m, 2h or 7d",
     )
+
+
+def _send_and_warn(method: str, options: argparse.Namespace) -> int:
+    from distinv.api.caller_warnings import collecting_warnings
+
+    warnings: list[str] = []
+    with collecting_warnings(warnings):
+        reservation = call(options, method)
+    for warning in warnings:
+        say(f"warning: {warning}", to=sys.stderr)
+    return _show(options, reservation)
 
 
 def _fulfill(options: argparse.Namespace) -> int:

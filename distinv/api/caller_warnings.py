@@ -1,0 +1,29 @@
+"""Delivery of warnings to the caller of a method, who may be in another process."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+collector: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
+_METHOD_PACKAGES = ("distinv.api", "distinv.methods", "distinv.store")
+
+
+def frames_to_caller() -> int:
+    """Return the `stacklevel` of the first frame outside the public method."""
+    level, frame = 0, inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__package__") in _METHOD_PACKAGES:
+        level, frame = level + 1, frame.f_back
+    return level
+
+
+@contextmanager
+def collecting_warnings(warnings: list[str]) -> Iterator[None]:
+    """Append this task's warnings to a list instead of issuing them, for a remote caller."""
+    token = collector.set(warnings)
+    try:
+        yield
+    finally:
+        collector.reset(token)
