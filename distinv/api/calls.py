@@ -33,9 +33,10 @@ from distinv.api.count_sheets import is_sheet, record_sheet
 from distinv.api.ended_reservations import warn_if_ended
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
+from distinv.api.open_orders import explain_open_orders
 from distinv.api.unused_times import may_ignore_time, warn_of_unused_times
 from distinv.api.values import reading_replayed_result, receipt_of
-from distinv.errors import InvalidRequest
+from distinv.errors import CountBelowCommitted, InsufficientStock, InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import Command, Operation
 from distinv.inventory.protocol.outcomes import Accepted
@@ -112,29 +113,42 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 
 async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
-    if call.sellable_by_default or may_ignore_time(call.operations):
-        if is_sheet(call):
-            return cast(T, await record_sheet(backend, call, timeout))
-        value, accepted = await send_observed(backend, with_outcome(call), timeout)
-        warn_if_reopened(call, accepted)
-        await warn_of_unused_times(backend, call.operations, accepted)
-    elif OPEN_ATTEMPTS:
-        value = await send_observed(backend, call, timeout)
-    else:
-        value = await backend.send(call, timeout)
+    try:
+        if call.sellable_by_default or may_ignore_time(call.operations):
+            if is_sheet(call):
+                return cast(T, await record_sheet(backend, call, timeout))
+            value, accepted = await send_observed(backend, with_outcome(call), timeout)
+            warn_if_reopened(call, accepted)
+            await warn_of_unused_times(backend, call.operations, accepted)
+        elif OPEN_ATTEMPTS:
+            value = await send_observed(backend, call, timeout)
+        else:
+            value = await backend.send(call, timeout)
+    except (InsufficientStock, CountBelowCommitted) as error:
+        await explain_open_orders(backend, call.operations, error)
+        raise
     if isinstance(value, Receipt) and value.already_counted:
         await warn_if_not_restocked(backend, call, value)
     if isinstance(value, (Reservation, Count)) and value.replayed:
-        if isinstance(call.operations[0], commands.FulfillLines):
-            return value  # Its version identifies the shipment for `reverse`.
-        # A replay returns the result of the first attempt. Read the current state, because the
-        # reservation or stocktake may have ended, and its units may have been sold since.
-        get = (
-            query_builders.get_count if isinstance(value, Count) else query_builders.get_reservation
-        )
-        with reading_replayed_result(call.idempotency_key):
-            now: Any = await backend.query(get(value.id, timeout=timeout))
-        if isinstance(now, Reservation):
-            warn_if_ended(call.operations[0], now)
-        value = evolve(now, replayed=True)
+        return cast(T, await _refreshed(backend, call, value, timeout))
     return value
+
+
+async def _refreshed(
+    backend: Backend, call: Call[Any], replayed: Reservation | Count, timeout: Timeout
+) -> Reservation | Count:
+    """Return the current state of a replayed result.
+
+    A replay returns the result of the first attempt, but the reservation or stocktake may have
+    ended, and its units may have been sold since.
+    """
+    operation = call.operations[0]
+    if isinstance(operation, commands.FulfillLines):
+        return replayed  # Its version identifies the shipment for `reverse`.
+    with reading_replayed_result(call.idempotency_key):
+        if isinstance(replayed, Count):
+            count = await backend.query(query_builders.get_count(replayed.id, timeout=timeout))
+            return evolve(count, replayed=True)
+        current = await backend.query(query_builders.get_reservation(replayed.id, timeout=timeout))
+    warn_if_ended(operation, current)
+    return evolve(current, replayed=True)

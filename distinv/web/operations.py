@@ -24,12 +24,15 @@ from distinv.api.calls import CommandOptions
 from distinv.api.cursors import decode_cursor
 from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
+from distinv.api.open_orders import explain_open_orders
 from distinv.api.query_builders import ReadOptions
 from distinv.api.unused_times import warn_of_unused_times
 from distinv.client.client import InventoryClient
 from distinv.errors import (
+    CountBelowCommitted,
     DistinvError,
     IdempotencyKeyReused,
+    InsufficientStock,
     InvalidRequest,
     NotFound,
     PermissionDenied,
@@ -162,7 +165,11 @@ class Call:
     async def send_and_warn(self, command: calls.Call[V]) -> V:
         """Send a command, and warn if it ignores a time or implicitly reopens a location."""
         backend = backend_of(self.client)
-        value, accepted = await backend.send(with_outcome(command), None)
+        try:
+            value, accepted = await backend.send(with_outcome(command), None)
+        except (InsufficientStock, CountBelowCommitted) as error:
+            await explain_open_orders(backend, command.operations, error)
+            raise
         await warn_of_unused_times(backend, command.operations, accepted)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}

@@ -127,3 +127,36 @@ def test_overflow_names_the_configured_limit():
     with InventoryStore(limits=Limits(level_max=10)) as store:
         store.put_item("B")
         assert "level_max" in str(refusal(store.receive, {"B": 11}))
+
+
+def test_lowering_the_stock_names_the_open_orders_that_prevent_it(store):
+    store.receive({"B": 4})
+    delivery = store.receive({"B": 46})
+    assert "orders" not in str(refusal(store.adjust, {"B": -51}))
+    store.reserve({"B": 7}, commit=True)
+    count = store.open_count()
+    store.record_count(count, {"B": 4})
+    for error in (
+        refusal(store.adjust, {"B": -46}),
+        refusal(store.set_on_hand, "B", 4, force=True),
+        refusal(store.transfer, {"B": 46}, "main", "annex"),
+        refusal(store.reverse, delivery.seq),
+        refusal(store.execute, [calls.put_item("C"), calls.apply_count(count)]),
+    ):
+        assert "50 to 4, because open orders have 7" in str(pickle.loads(pickle.dumps(error)))
+        assert "wanted" not in str(error)
+        assert error.shortages == (distinv.Shortage("B", "main", 46, 43),)
+        assert error.reason in ("too_few", "below_committed")
+    assert "orders" not in str(refusal(store.purchase, {"B": 46}))
+    changed_first = refusal(store.execute, [calls.ship({"B": 1}), calls.adjust({"B": -46})])
+    assert "open orders" in str(changed_first)
+    assert "50" not in str(changed_first)
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_import_names_the_open_orders_that_prevent_a_line(store, tmp_path, dry_run):
+    store.reserve({"B": 4}, location="annex")
+    path = tmp_path / "stock.csv"
+    path.write_text("sku,quantity,location\nB,3,annex\n")
+    report = store.import_file(path, kind="set", dry_run=dry_run)
+    assert "open orders need 4 of the 5 on hand" in report.rejected[0].message

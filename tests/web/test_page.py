@@ -110,6 +110,12 @@ async def test_unchanged_view_returns_304(shop, path):
     assert (await shop.get(path, if_none_match=version)).status == 200
 
 
+async def test_form_says_that_open_orders_prevent_a_write_off(shop):
+    await shop.client.reserve({"MUG": 4})
+    rejected = await shop.post(MUG, action="adjust", quantity="2", direction="remove", key="a")
+    assert b"3 would remain, but orders need 4" in rejected.body
+
+
 async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
     for _ in range(2):
         done = await shop.post(MUG, action="receive", quantity="3", key="a")

@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
+from distinv.api.open_orders import read_obstacles
 from distinv.api.splitting import send_in_parts
 from distinv.errors import (
     DistinvError,
@@ -178,7 +179,7 @@ class BatchImport(Import):
                 groups = [rows for _, rows in self._ops(batch)]
             for rows in groups:
                 if shortages := self.preview.simulate(rows):
-                    self.reject_shortages(batch.rows, shortages)
+                    self.reject_shortages(batch.rows, shortages, self.preview.obstacles(shortages))
 
     # --- batches --------------------------------------------------------------------------------
 
@@ -450,7 +451,10 @@ class BatchImport(Import):
         """
         rows = batch.rows
         if isinstance(error, InsufficientStock):
-            await self._backend.run_blocking(partial(self.reject_shortages, rows, error.shortages))
+            obstacles = await read_obstacles(self._backend, error)
+            await self._backend.run_blocking(
+                partial(self.reject_shortages, rows, error.shortages, obstacles)
+            )
         elif isinstance(error, NotFound | ItemDiscontinued):
             # One query finds all such rows, which saves a retry for each of them.
             skus = sorted({row.sku for row in rows})

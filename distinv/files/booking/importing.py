@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.api.backend import Backend
+from distinv.api.open_orders import Obstacle
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.reimport import has_begun, id_after_undos, still_booked
 from distinv.files.booking.rejected_lines import write_rejected
@@ -349,7 +350,12 @@ class Import(ABC):
             yield self._units.note
         yield from self.tally.notes()
 
-    def reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
+    def reject_shortages(
+        self,
+        rows: Sequence[ImportRow],
+        shortages: Iterable[Shortage],
+        obstacles: Mapping[Shortage, Obstacle] | None = None,
+    ) -> None:
         """Reject the rows of a command that lack stock, with a hint if sorting may help."""
         by_level = {(shortage.sku, shortage.location): shortage for shortage in shortages}
         # The increases up to this line were already tried first, so sorting them cannot help.
@@ -366,6 +372,13 @@ class Import(ABC):
                 requested=shortage.requested,
                 available=shortage.available,
             )
+            if obstacles and shortage in obstacles:
+                message = Message(
+                    "{shortage}, because open orders need {ordered} of the {on_hand} on hand",
+                    shortage=message,
+                    ordered=obstacles[shortage].ordered,
+                    on_hand=obstacles[shortage].on_hand,
+                )
             increase_line = self._last_increases.get(key_of(row), 0)
             if increase_line > max(reordered_to, row.line):
                 message = Message(

@@ -12,6 +12,7 @@ import msgspec
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
+from distinv.api.open_orders import Obstacle
 from distinv.files.checking.names import Names
 from distinv.files.checking.units import Units
 from distinv.files.reading.import_rows import ImportKind, ImportRow
@@ -107,6 +108,17 @@ class Preview:
         for (sku, location), change in changes.items():
             self._move(sku, location, change)
         return shortages
+
+    def obstacles(self, shortages: Iterable[Shortage]) -> dict[Shortage, Obstacle]:
+        """Return the shortages of the last `simulate` that open orders have caused."""
+        obstacles = {}
+        for shortage in shortages:
+            level = self._levels.get((shortage.sku, shortage.location))
+            if level is not None and shortage.requested <= level.on_hand:
+                target = level.on_hand - shortage.requested
+                ordered = level.on_hand - shortage.available
+                obstacles[shortage] = Obstacle(level.on_hand, target, ordered)
+        return obstacles
 
     def _changes_of(self, rows: Sequence[ImportRow]) -> dict[Key, int]:
         """Return each level's net change. Orders remove stock, and a stock list replaces it."""

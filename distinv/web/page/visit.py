@@ -21,6 +21,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from distinv import errors
 from distinv._util.messages import text_of, translate
 from distinv.api.backend import backend_of
+from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
@@ -365,8 +366,7 @@ class Visit:
         _ = self.language
         match error:
             case errors.InsufficientStock() | errors.CountBelowCommitted():
-                skus = "; ".join(map(self._describe, error.shortages))
-                return _("Not booked: not enough stock of {skus}.", skus=skus)
+                return self._explain_shortages(error)
             case errors.OutcomeUnknown():
                 return _(
                     "The servers did not respond. Send the form again; it will be booked only once."
@@ -398,11 +398,27 @@ class Visit:
             return translated
         return detail_of(error)
 
-    def _describe(self, shortage: Shortage) -> str:
+    def _explain_shortages(self, error: ShortageError) -> str:
+        _ = self.language
+        obstacles = obstacles_of(error)
+        skus = "; ".join(self._describe(short, obstacles.get(short)) for short in error.shortages)
+        if len(obstacles) == len(error.shortages) and obstacles:
+            return _("Not booked: open orders prevent lowering the stock of {skus}.", skus=skus)
+        return _("Not booked: not enough stock of {skus}.", skus=skus)
+
+    def _describe(self, shortage: Shortage, obstacle: Obstacle | None) -> str:
         _, item = self.language, self.stock.copy.items.get(shortage.sku)
+        name = f"{shortage.sku} · {item.name}" if item and item.name else shortage.sku
+        if obstacle is not None:
+            return _(
+                "{name} ({target} would remain, but orders need {ordered})",
+                name=name,
+                target=_.number(obstacle.target, item),
+                ordered=_.number(obstacle.ordered, item),
+            )
         return _(
             "{name} ({requested} needed, {available} available)",
-            name=f"{shortage.sku} · {item.name}" if item and item.name else shortage.sku,
+            name=name,
             requested=_.number(shortage.requested, item),
             available=_.number(shortage.available, item),
         )
