@@ -284,7 +284,8 @@ class AsyncMethods:
         """Reserve units for a limited time, for all lines or none.
 
         The units stay on hand, but are unavailable to other orders. They are released automatically
-        when the reservation expires.
+        when the reservation expires. In a checkout, the idempotency key is the attempt, and the
+        reference is the order. See "Checkout" in the manual.
 
         Args:
             lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
@@ -300,7 +301,8 @@ class AsyncMethods:
 
         Returns:
             The new reservation. If the idempotency key was already used, the original reservation is
-            returned in its current state, so it may have expired.
+            returned in its current state. If it is released or expired, a `ReservationEndedWarning`
+            is issued.
 
         Raises:
             InsufficientStock: Too few units are available. The error lists every shortage.
@@ -1916,10 +1918,13 @@ class AsyncMethods:
     ) -> AbstractAsyncContextManager[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
-        Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-        the block raises an exception, even a committed reservation is released, but never one
-        that another attempt with the same idempotency key has committed. See "Repeated checkouts"
-        in the manual. On an asynchronous client, use `async with`.
+        Use this for carts only, and see "Checkout" in the manual for payments. After the block, the
+        reservation stays held until you commit it or it expires. On an asynchronous client, use
+        `async with`.
+
+        A failing block keeps a reservation that another thread, task or client has committed, even
+        a thread or task that the block started. It releases one that only the block itself has
+        committed, but this is deprecated, and issues a `DeprecationWarning`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.

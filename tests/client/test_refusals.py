@@ -159,4 +159,4 @@ def test_import_names_the_open_orders_that_prevent_a_line(store, tmp_path, dry_r
     path = tmp_path / "stock.csv"
     path.write_text("sku,quantity,location\nB,3,annex\n")
     report = store.import_file(path, kind="set", dry_run=dry_run)
-    assert "open orders need 4 of the 5 on hand" in report.rejected[0].message
+    assert "open orders need 4 of the 5 on hand" in report.errors[0].message

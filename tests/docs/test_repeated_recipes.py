@@ -68,9 +68,6 @@ def importing(kind, text):
     return run
 
 
-# Repeating a declined checkout replays its released reservation on purpose.
-pytestmark = pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
-
 RECIPES = {
     "checkout": lambda store: program("checkout", store)("order", False),
     "declined-checkout": lambda store: program("checkout", store)("order", True),

@@ -214,6 +214,7 @@ def test_deprecation_as_an_error_does_not_skip_the_release(store):
     assert store.available("VASE") == 9
 
 
+@pytest.mark.filterwarnings("error")
 def test_replay_of_a_released_reservation_warns_in_reserve_and_raises_in_hold(store):
     for _ in range(2):
         cart = store.reserve(VASE, idempotency_key="order")
