@@ -131,13 +131,15 @@ def test_reversal_keeps_its_own_reference_and_inherits_by_level():
 
 
 def test_cached_reference_finds_later_undos(monkeypatch):
-    monkeypatch.setattr(ledger_references, "_CACHED_FROM_COMMANDS", 1)
+    monkeypatch.setattr(ledger_references, "_MANY_COMMANDS", 1)
+    monkeypatch.setattr(ledger_references, "_SCANNED_BYTES_MAX", 300)
     history = stocked()
     for _ in range(8):
         history.run(reverse(history.run(receive(2, reference="other"))))
         history.run(reverse(history.run(receive(5, reference="PO"))))
         assert total(ledger(history, reference="PO")) == {}
-    assert total(ledger(history, reference="other")) == {}
+    assert total(ledger(history, reference="other", newest_first=True)) == {}
+    assert len(ledger(history, reference="other")) == 16
 
 
 def test_undo_of_archived_command_has_unknown_cause():
@@ -205,6 +207,8 @@ def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
 @pytest.mark.parametrize("seed", range(10))
 def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
+    monkeypatch.setattr(ledger_references, "_MANY_COMMANDS", 1 + 5 * seed)
+    monkeypatch.setattr(ledger_references, "_SCANNED_BYTES_MAX", 3_000)
     random = Random(seed)
     history = stocked()
     seqs = [history.run(sell(9))]

@@ -122,6 +122,7 @@ class _Page:
         self.begun = None if query.after is None else query.after[0]
         """Seq at which the previous page ended. Stopping there again would make no progress."""
         self._query = query
+        self._is_filtered = (query.sku, query.location, query.reference) != (None, None, None)
         self._room_bytes = limits.page_bytes
         self._last: tuple[int, int] | None = None
 
@@ -130,7 +131,9 @@ class _Page:
         query = self._query
         for line, row in reversed(entries) if query.newest_first else entries:
             position = (row.seq, line)
-            if not self._may_match(row) or not self._is_after(position):
+            if self._is_filtered and not self._may_match(row):
+                continue
+            if row.seq == self.begun and not self._is_after(position):
                 continue
             facts = None
             if row.kind in KINDS_WITH_FACTS and self._source is not None:

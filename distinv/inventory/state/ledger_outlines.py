@@ -38,7 +38,7 @@ from distinv.inventory.state.tables import Tables
 _OUTLINES_CACHED_BYTES = 8 << 20
 _LINES_CACHED_BYTES = 16 << 20
 _TIMES_CACHED_BYTES = 8 << 20
-_ROWS_CACHED_BYTES = 2 << 20
+_ROWS_CACHED_BYTES = 8 << 20
 _STEP_BYTES = 400
 _LEVEL_BYTES = 400
 _TIME_BYTES = 120

@@ -9,6 +9,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import NamedTuple
 
 from distinv._util.work import report_work
@@ -19,7 +20,8 @@ from distinv.inventory.state.ledger_outlines import Outlines, has_kind
 from distinv.inventory.state.tables import Tables
 
 _CACHED_BYTES = 16 << 20
-_CACHED_FROM_COMMANDS = 100
+_MANY_COMMANDS = 200
+_SCANNED_BYTES_MAX = 40_000
 _SKIPPED_ROWS_MAX = 4
 """Number of unwanted rows after which a new scan is cheaper than continuing."""
 _REVERSALS = frozenset([Kind.REVERSE.value])
@@ -29,6 +31,10 @@ class _Found(NamedTuple):
     last: int
     seqs: array[int]
     """The candidates up to `last`, in order."""
+
+    def between(self, first: int, last: int, newest_first: bool) -> Iterator[int]:
+        seqs = self.seqs[bisect_left(self.seqs, first) : bisect_right(self.seqs, last)]
+        return reversed(seqs) if newest_first else iter(seqs)
 
 
 class References:
@@ -42,16 +48,45 @@ class References:
         if not any(table.last_key() for table in self._reversal_tables()):
             ledger = self._tables.ledger
             return ledger.seqs_of_reference(reference, first, last, newest_first=newest_first)
+        if self._found.get(reference) is not None:
+            return self._searched(reference, first, last, newest_first)
+        booked = list(islice(self._booked(reference, last), _MANY_COMMANDS))
+        if len(booked) == _MANY_COMMANDS:
+            return self._scanned(reference, first, last, newest_first)
+        return self._with_reversals(booked, last).between(first, last, newest_first)
+
+    def _scanned(self, reference: str, first: int, last: int, newest_first: bool) -> Iterator[int]:
+        """Scan the first rows, which fill a page of a frequent reference without any search."""
+        encoded = reference.encode()
+        rows = self._tables.ledger.reader.rows(first, last, newest_first=newest_first)
+        scanned_bytes = 0
+        for seq, _, _, body in rows:
+            if scanned_bytes > _SCANNED_BYTES_MAX:
+                rest = (first, seq) if newest_first else (seq, last)
+                yield from self._searched(reference, *rest, newest_first)
+                return
+            scanned_bytes += len(body)
+            if encoded in body or self._may_inherit(seq, body, reference):
+                yield seq
+
+    def _may_inherit(self, seq: int, body: bytes, reference: str) -> bool:
+        for target in self._targets(seq, body):
+            original = self._outlines.get(target)
+            if original is None:
+                continue
+            if any(step.reverses or step.reference == reference for step in original.steps):
+                return True
+        return False
+
+    def _searched(self, reference: str, first: int, last: int, newest_first: bool) -> Iterator[int]:
         found = self._found.get(reference)
         if found is None or last - found.last > len(found.seqs):
-            found = self._search(reference, last)
+            found = self._with_reversals(list(self._booked(reference, last)), last)
         elif last > found.last:
             found = self._extended(reference, found, last)
-        if len(found.seqs) >= _CACHED_FROM_COMMANDS:
-            size_bytes = found.seqs.itemsize * len(found.seqs)
-            self._found.put(reference, found, min(size_bytes, _CACHED_BYTES // 2))
-        seqs = found.seqs[bisect_left(found.seqs, first) : bisect_right(found.seqs, last)]
-        return reversed(seqs) if newest_first else iter(seqs)
+        size_bytes = found.seqs.itemsize * len(found.seqs)
+        self._found.put(reference, found, min(size_bytes, _CACHED_BYTES // 2))
+        return found.between(first, last, newest_first)
 
     def _reversal_tables(self) -> list[Table]:
         database = self._tables.database
@@ -59,10 +94,13 @@ class References:
             return [database.reversals]
         return [database.reversals, database.partial_reversals]
 
-    def _search(self, reference: str, last: int) -> _Found:
+    def _booked(self, reference: str, last: int) -> Iterator[int]:
         ledger = self._tables.ledger
-        new = list(ledger.seqs_of_reference(reference, ledger.horizon.seq + 1, last))
-        found = set(new)
+        return ledger.seqs_of_reference(reference, ledger.horizon.seq + 1, last)
+
+    def _with_reversals(self, booked: list[int], last: int) -> _Found:
+        found = set(booked)
+        new = booked
         while new:
             reversers: set[int] = set()
             for table in self._reversal_tables():
@@ -83,16 +121,18 @@ class References:
         return _Found(last, seqs)
 
     def _reverses_any(self, seq: int, body: bytes, seqs: Sequence[int]) -> bool:
+        targets = self._targets(seq, body)
+        return any(bisect_left(seqs, target) < bisect_right(seqs, target) for target in targets)
+
+    def _targets(self, seq: int, body: bytes) -> list[int]:
+        """Return the seqs that a command reverses without a reference of its own."""
         if not has_kind(body, _REVERSALS):
-            return False
+            return []
         self._outlines.focus_on(seq)
         outline = self._outlines.get(seq)
         if outline is None:
-            return False
-        for step in outline.steps:
-            if bisect_left(seqs, step.reverses) < bisect_right(seqs, step.reverses):
-                return True
-        return False
+            return []
+        return [step.reverses for step in outline.steps if step.reverses and not step.reference]
 
 
 def _reversers(table: Table, seqs: Sequence[int]) -> Iterator[int]:
