@@ -76,3 +76,14 @@ async def test_note_of_an_adjustment_does_not_cancel_an_order(tmp_path: Path) ->
             await shop.adjust({B: change}, reference="1", note="order cancelled; import shop")
         report = await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
         assert (report.errors, await stock(shop)) == ((), SOLD)
+
+
+@pytest.mark.slow
+async def test_undone_delivery_with_the_number_of_an_order_is_no_return(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        await shop.reverse(await shop.receive({B: 4}, reference="1"))
+        found = [entry.breakdown async for entry in shop.iter_ledger(reference="1")]
+        assert found == [{"received": 4}, {"received": -4}]
+        for status, levels in (("paid", SOLD), ("paid", SOLD), ("void", UNSOLD)):
+            report = await shop.import_file(export(tmp_path / "a.csv", status), kind="orders")
+            assert (report.errors, await stock(shop)) == ((), levels)

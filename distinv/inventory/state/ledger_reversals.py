@@ -31,9 +31,8 @@ class _Original(msgspec.Struct, gc=False):
     """The movements of a reversed command at one level."""
 
     shipped: int
-    sale_references: set[str] = set()
+    references: set[str] = set()
     rest: Breakdown = {}
-    rest_references: set[str] = set()
     not_restocked: int = 0
     """Units of `rest` that were taken back from a sale, and so can be undone one by one."""
 
@@ -110,24 +109,25 @@ class Tracer:
 
     def _from_lines(self, step: Step, outline: Outline, delta: int, depth: int) -> Traced:
         lines = self._outlines.lines(outline.seq)
-        if delta and (step.is_marked_return or self._level not in lines.deltas):
+        if step.is_marked_return or self._level not in lines.deltas:
             sku, _ = self._level  # The goods may have left another location.
-            return Traced({causes.RETURNED: delta}, _only(lines.sale_references.get(sku, set())))
+            reference = _only(lines.sale_references.get(sku, set()))
+            if delta:
+                return Traced({causes.RETURNED: delta}, reference)
+        else:
+            reference = _only(self._original(outline.seq, depth).references)
+        return Traced(self._breakdown(step, outline, delta, depth), reference)
+
+    def _breakdown(self, step: Step, outline: Outline, delta: int, depth: int) -> Breakdown:
         original = self._original(outline.seq, depth)
         before, after = self._reversed(step, original.shipped, is_major=original.is_sale_major)
         sold = after - before
-        sale_reference = _only(original.sale_references)
         if sold and not delta and (step.is_marked_return or not original.rest):
-            return Traced({causes.RETURNED: sold, causes.NOT_RESTOCKED: -sold}, sale_reference)
+            return {causes.RETURNED: sold, causes.NOT_RESTOCKED: -sold}
+        cause = _cause_for_sale(step, outline)
         if original.shipped and not original.rest:
-            return Traced(combined({_cause_for_sale(step, outline): delta}), sale_reference)
-        rest = self._undone_rest(step, original, delta - sold)
-        references = set()
-        if sold:
-            references |= original.sale_references
-        if rest or not sold:
-            references |= original.rest_references
-        return Traced(combined({_cause_for_sale(step, outline): sold}, rest), _only(references))
+            return combined({cause: delta})
+        return combined({cause: sold}, self._undone_rest(step, original, delta - sold))
 
     def _undone_rest(self, step: Step, original: _Original, delta: int) -> Breakdown:
         """Return the breakdown of the part of a reversal that does not concern shipped goods."""
@@ -160,11 +160,11 @@ class Tracer:
         original = _Original(lines.shipped.get(self._level, 0))
         for step, delta in lines.deltas.get(self._level, ()):
             if step.kind in SALE_KINDS and original.shipped:
-                original.sale_references.add(step.reference)
+                original.references.add(step.reference)
             elif step.kind != Kind.ALREADY_COUNTED:
                 traced = self.trace(step, delta, depth + 1)
                 original.rest = combined(original.rest, traced.breakdown)
-                original.rest_references.add(traced.reference)
+                original.references.add(traced.reference)
                 not_restocked = -traced.breakdown.get(causes.NOT_RESTOCKED, 0)
                 if not_restocked > 0 and self._originals[step.reverses].shipped:
                     original.not_restocked += not_restocked

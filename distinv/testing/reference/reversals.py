@@ -15,7 +15,7 @@ from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
 from distinv.testing.reference.rejections import find
 from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
 from distinv.testing.reference.rows import Row
-from distinv.testing.reference.state import Effects, NominalUnits, State
+from distinv.testing.reference.state import Effects, NominalUnits, Origin, State
 from distinv.testing.reference.undoing import give_back
 from distinv.wire.versions import Since
 
@@ -58,6 +58,7 @@ def reverse(
     if state.protocol < Since.ONE_COUNT_RULE:
         reversal = plan_reversal(state, seq, lines, location, restock)
         protocol_3.book_reversal(state, reversal)
+        _note_origin(state, Origin(seq, is_of_any_location=False))
         _use_allowance(state, reversal)
         return
     if allowances.is_pure_sale(original) and state.about["reason"] == "returned":
@@ -68,8 +69,18 @@ def reverse(
         book(state, reversal.deltas)
     else:
         book_correction(state, reversal)
+    has_other_reason = state.about["reason"] not in ("returned", "correction")
+    is_unusual = has_other_reason or location is not None or not restock
+    _note_origin(state, Origin(seq, is_of_any_location=reversal.of_sale and is_unusual))
     _use_allowance(state, reversal)
     give_back(state, seq, reversal.left_before, reversal.left_after)
+
+
+def _note_origin(state: State, origin: Origin) -> None:
+    """Record the origin of the entries that the current reversal has made."""
+    for index, entry in enumerate(state.effects.entries):
+        if entry["kind"] == "reverse":
+            state.effects.origins.setdefault(index, origin)
 
 
 def _use_allowance(state: State, reversal: Reversal) -> None:

@@ -76,6 +76,14 @@ class NominalUnits(NamedTuple):
     units: Quantities
 
 
+class Origin(NamedTuple):
+    """The command that a ledger entry reverses."""
+
+    seq: int
+    is_of_any_location: bool
+    """Whether the ledger leaves open which location the returned goods had left."""
+
+
 class PastLevels(NamedTuple):
     """The levels that a command or an expiry changed, as they were afterwards."""
 
@@ -118,6 +126,8 @@ class Effects:
     """For each affected SKU, the number of unit changes before this command."""
     entries: list[Row] = Factory(list)
     """The ledger entries."""
+    origins: dict[int, Origin] = Factory(dict)
+    """The origin of each entry that a reversal made, by its index."""
     subjects: list[tuple[str, Row]] = Factory(list)
     """The table and new value of each changed row other than a level. Watches report these too."""
     time_us: int = 0

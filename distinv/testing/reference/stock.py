@@ -23,6 +23,7 @@ from distinv.testing.reference.counting import (
     uncounted,
 )
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
+from distinv.testing.reference.inheritance import listed_entries
 from distinv.testing.reference.quantities import LevelKey, Lines, Quantities, negated
 from distinv.testing.reference.rejections import Rejection, find
 from distinv.testing.reference.rows import Row, matching
@@ -335,7 +336,9 @@ def ledger(
 ) -> list[Row]:
     """Return the ledger entries that match the filters, up to a seq or a time."""
     # Archiving removes commands from `state.history`, and `state.seq` is never a skipped seq.
-    entries = [entry for effects in state.history.values() for entry in effects.entries]
+    entries = [
+        entry for effects in state.history.values() for entry in listed_entries(state, effects)
+    ]
     if until is None:
         until = state.seq
     if isinstance(until, int):

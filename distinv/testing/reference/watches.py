@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from distinv.testing.reference.inheritance import watched_entries
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import Effects, Signals, State
 
@@ -31,7 +32,7 @@ def change_of(state: State) -> Row:
         "reason": _common_value(described, "reason", otherwise=""),
         "reference": _common_value(described, "reference", otherwise=None),
         "lines": lines,
-        "entries": effects.entries,
+        "entries": watched_entries(state, effects),
     }
 
 
