@@ -5,7 +5,7 @@ between any two lines. Four rules keep the three in agreement:
 
 1. The key is the attempt, and the reference is the order. Each attempt has its own reservation and
    its own payment, and the reference finds all attempts of an order.
-2. Work on an order only while holding its lock. Any other attempt that you then find has ended.
+2. Work on an order only while holding its lock. No other request is then working on it.
 3. Reserve before charging, and end the reservation last. Unfinished work then always has a
    committed reservation, which survives a rollback and never expires.
 4. Act only on decisions that are final: a closed payment, or a state that the database committed.
@@ -40,35 +40,55 @@ def lock_order(number: str) -> Order:
 def check_out(number: str, basket: dict[str, int], card: str) -> Order:
     """Make one attempt to pay for an order. The order stays unpaid if the card is declined."""
     order = lock_order(number)
-    for earlier in open_attempts(order):
-        settle(order, earlier)
+    settle_earlier_attempts(order)
     if order.state != State.UNPAID:
         return order
-
-    try:
-        attempt = inventory.reserve(
-            basket, commit=True, reference=order.reference, idempotency_key=f"attempt-{uuid4()}"
-        )
-    except InsufficientStock:
-        if open_attempts(order):  # An earlier attempt has arrived late, and may have the goods.
-            return check_out(number, basket, card)
-        raise
-
-    payments.charge(payment_of(attempt), PRICE_CENTS * sum(basket.values()), card)
+    attempt = reserve_attempt(order, basket)
+    payments.charge(payment_of(attempt), price_of(attempt), card)
     settle(order, attempt)
     return order
+
+
+def settle_earlier_attempts(order: Order) -> None:
+    for attempt in open_attempts(order):
+        settle(order, attempt)
+
+
+def reserve_attempt(order: Order, basket: dict[str, int]) -> Reservation:
+    while True:
+        try:
+            return inventory.reserve(
+                basket, commit=True, reference=order.reference, idempotency_key=f"attempt-{uuid4()}"
+            )
+        except InsufficientStock:
+            if not open_attempts(order):
+                raise
+        # An earlier `reserve` that timed out has arrived after all, and may have taken the goods.
+        settle_earlier_attempts(order)
+
+
+def open_attempts(order: Order) -> list[Reservation]:
+    return list(inventory.iter_reservations("committed", reference=order.reference))
+
+
+def payment_of(attempt: Reservation) -> str:
+    """Name the payment after the reservation, so that it can be found after a rollback."""
+    return f"{attempt.reference}/{attempt.id}"
 
 
 def settle(order: Order, attempt: Reservation) -> None:
     """Take the next step for an attempt of a locked order. This is safe to repeat."""
     payment = payment_of(attempt)
-    if attempt.id == order.reservation_id:
+    if attempt.id == order.reservation_id:  # This attempt has paid for the order.
         if order.state == State.SHIPPED:
             inventory.fulfill(attempt, idempotency_key=f"ship-{attempt.id}")
         elif order.state == State.CANCELLED:
             payments.refund(payment)
             inventory.release(attempt)
-    elif not payments.close(payment):
+        return
+
+    is_paid = payments.close(payment)
+    if not is_paid:
         inventory.release(attempt)
     elif order.state == State.UNPAID:
         order.state = State.PAID
@@ -81,16 +101,22 @@ def settle(order: Order, attempt: Reservation) -> None:
 
 
 def ship(number: str) -> Order:
-    """Ship the order if it is paid."""
+    """Ship the order if it is paid, unless somebody has released its goods."""
     order = lock_order(number)
     if order.state == State.PAID:
-        finish(order, State.SHIPPED)
+        goods = inventory.get_reservation(order.reservation_id)
+        if goods.state != "released":
+            finish(order, State.SHIPPED)
     return order
 
 
 def cancel(number: str) -> Order:
-    """Cancel and refund the order unless it is shipped."""
+    """Cancel and refund the order, unless a parcel has left or somebody has released its goods."""
     order = lock_order(number)
+    if order.state == State.PAID:
+        goods = inventory.get_reservation(order.reservation_id)
+        if goods.fulfilled or goods.state != "committed":
+            return order
     if order.state != State.SHIPPED:
         finish(order, State.CANCELLED)
     return order
@@ -119,6 +145,8 @@ def reconcile_order(number: str) -> bool:
         with transaction.atomic():
             order = lock_order(number)
             for attempt in open_attempts(order):
+                if order.state == State.UNPAID and payments.is_pending(payment_of(attempt)):
+                    continue  # The customer is still on the provider's page.
                 settle(order, attempt)
     except Exception:  # One order must not hold up the others.
         logger.exception("Order %s is left for the next run of the reconciler", number)
@@ -126,13 +154,8 @@ def reconcile_order(number: str) -> bool:
     return True
 
 
-def open_attempts(order: Order) -> list[Reservation]:
-    return list(inventory.iter_reservations("committed", reference=order.reference))
-
-
-def payment_of(attempt: Reservation) -> str:
-    """Name the payment after the reservation, so that it can be found after a rollback."""
-    return f"{attempt.reference}/{attempt.id}"
+def price_of(attempt: Reservation) -> int:
+    return PRICE_CENTS * sum(line.quantity for line in attempt.lines)
 
 
 def basket_of(attempt: Reservation) -> dict[str, int]:

@@ -1,4 +1,4 @@
-"""A fake payment provider. Replace the three public functions with calls to yours.
+"""A fake payment provider. Replace the public functions with calls to yours.
 
 Like a real provider, it keeps its own records, so the shop's rollback does not undo a charge.
 The card "declined" is declined, and the card "timeout" is charged without an answer.
@@ -22,12 +22,24 @@ def charge(payment: str, cents: int, card: str) -> None:
         raise PaymentUnknown(payment)
 
 
+def open_page(payment: str, cents: int) -> str:
+    """Return the URL of a page on which the customer can pay until it expires or is closed."""
+    _execute("INSERT OR IGNORE INTO payments VALUES (?, 'pending', ?)", payment, cents)
+    return f"https://provider.example/{payment}"
+
+
+def is_pending(payment: str) -> bool:
+    """Return whether the payment has a page that is still waiting for the customer."""
+    return bool(_execute("SELECT 1 FROM payments WHERE id = ? AND state = 'pending'", payment))
+
+
 def close(payment: str) -> bool:
     """Cancel the payment unless it is paid, and return whether it is paid.
 
     Merely asking would not be enough, because a delayed charge could arrive after the answer.
     """
     _execute("INSERT OR IGNORE INTO payments VALUES (?, 'cancelled', 0)", payment)
+    _execute("UPDATE payments SET state = 'cancelled' WHERE id = ? AND state = 'pending'", payment)
     return bool(_execute("SELECT 1 FROM payments WHERE id = ? AND state = 'paid'", payment))
 
 

@@ -3,6 +3,8 @@
 import os
 from pathlib import Path
 
+import django
+
 DATA_DIR = Path(os.environ.get("SHOP_DATA", "."))
 PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 
@@ -11,7 +13,13 @@ DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split()
 
 if name := os.environ.get("SHOP_POSTGRESQL"):
     # The driver reads PGHOST, PGPORT, PGUSER and PGPASSWORD.
-    database = {"ENGINE": "django.db.backends.postgresql", "NAME": name, "CONN_MAX_AGE": 60}
+    database = {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": name,
+        "CONN_MAX_AGE": 60,
+        # Without a limit, one stuck request would stop the reconciler at its order.
+        "OPTIONS": {"options": "-c lock_timeout=25s"},
+    }
 else:
     # SQLite has one lock for all orders, so checkouts wait for each other.
     database = {
@@ -19,6 +27,9 @@ else:
         "NAME": DATA_DIR / "shop.sqlite3",
         "OPTIONS": {"timeout": 25},
     }
+    if django.VERSION >= (5, 1):
+        # Otherwise, a request that has read anything, such as its user, fails instead of waiting.
+        database["OPTIONS"]["transaction_mode"] = "IMMEDIATE"
 DATABASES = {"default": {**database, "ATOMIC_REQUESTS": True}}
 
 ALLOWED_HOSTS = ["localhost", "127.0.0.1"]

@@ -26,6 +26,7 @@ def product(request: HttpRequest, sku: str) -> JsonResponse:
     return JsonResponse({"name": stock.get_item(sku).name, "available": stock.available(sku)})
 
 
+@transaction.non_atomic_requests
 @require_GET
 def show(request: HttpRequest, number: str) -> JsonResponse:
     return respond(get_object_or_404(Order, number=number), 200)

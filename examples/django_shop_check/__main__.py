@@ -110,6 +110,17 @@ class Shop:
         return Counter((self._directory / "events").read_text().splitlines())
 
 
+async def stock_up(inventory, customers):
+    """Receive the opening stock, and return it."""
+    opening = {customer.own_item: 1 for customer in customers if customer.own_item}
+    for sku, units in UNITS_PER_CUSTOMER.items():
+        opening[sku] = 1 + int(units * len(customers))
+    for sku, units in opening.items():
+        await inventory.put_item(sku)
+        await inventory.receive({sku: units})
+    return opening
+
+
 async def trade(servers, customers, leader_kills):
     """Let all customers shop at once, and return how often the leader was killed meanwhile."""
     threads = anyio.CapacityLimiter(len(customers))
@@ -141,14 +152,9 @@ async def run(options):
         servers = await stack.enter_async_context(ServerProcesses(3))
         shop = Shop(servers, url)
         await shop.manage("migrate", "--run-syncdb")
-        opening = {}
-        for sku, units in UNITS_PER_CUSTOMER.items():
-            opening[sku] = 1 + int(units * options.checkouts)
-            await servers.watcher.put_item(sku)
-        await servers.watcher.receive(opening)
-
         with shop.serving(options.workers) as port:
             customers = [Customer(n, port, options.seed) for n in range(options.checkouts)]
+            opening = await stock_up(servers.watcher, customers)
             kills = await trade(servers, customers, options.leader_kills)
         await shop.manage("reconcile")
 

@@ -35,7 +35,8 @@ def audit_stock(orders, opening, inventory):
     found = {}
     for reservation in inventory.iter_reservations():
         if reservation.state != "released":
-            basket = {line.sku: line.quantity for line in reservation.lines}
+            lines = reservation.fulfilled or reservation.lines
+            basket = {line.sku: line.quantity for line in lines}
             found[reservation.id] = (reservation.reference, reservation.state, basket)
     yield from differences("reservation", expected, found)
 
@@ -47,8 +48,12 @@ def audit_stock(orders, opening, inventory):
 
 
 def audit_promises(orders, customers):
-    """Everything that the shop has confirmed to a customer is still true."""
+    """No customer was wrongly refused, and everything that the shop confirmed is still true."""
+    if not any(customer.confirmed for customer in customers):
+        yield "no request succeeded"
     for customer in customers:
+        for complaint in customer.complaints:
+            yield f"order {customer.number}: {complaint}"
         order = orders.get(customer.number, {})
         for answer in customer.confirmed:
             if answer["basket"] != order.get("basket"):

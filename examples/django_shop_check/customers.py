@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
-UNITS_PER_CUSTOMER = {"VASE": 0.1, "LAMP": 0.3, "MUG": 0.45, "PLATE": 0.6}
-"""The opening stock. Customers want 0.56 units of each item, so the items sell out in turn."""
+UNITS_PER_CUSTOMER = {"VASE": 0.08, "LAMP": 0.22, "MUG": 0.34, "PLATE": 0.45}
+"""The opening stock. Customers want 0.42 units of each item, so the items sell out in turn."""
 PAY_FAULTS = [
     "kill -9 after charge",
     "rollback after reserve",
@@ -34,6 +34,10 @@ class Customer:
         self.events = Counter()
         self.confirmed = []
         """The order as each successful response described it."""
+        self.complaints = []
+        """Wrong refusals, which leave no trace in the money or the stock."""
+        self.own_item = f"PORTRAIT-{number}" if number % 4 == 0 else None
+        """A single unit that nobody else wants, so only this customer's orphan can block it."""
         self._port = port
         self._random = random.Random(f"{seed}/{number}")
 
@@ -52,6 +56,9 @@ class Customer:
             self._finish("cancel")
         elif self.confirmed and self._chance(0.5):
             self._finish("ship")
+            if self._chance(0.5):
+                self.events["cancellation after shipping"] += 1
+                self._finish("cancel")
 
     def _finish(self, action):
         outcome = self._post(action, {}, self._choose_fault(FINISH_FAULTS))
@@ -65,7 +72,12 @@ class Customer:
             self.events["double click"] += 1
             faults.append("")
         with ThreadPoolExecutor() as clicks:
-            self.events.update(clicks.map(lambda fault: self._post("pay", form, fault), faults))
+            outcomes = list(clicks.map(lambda fault: self._post("pay", form, fault), faults))
+        self.events.update(outcomes)
+        if card == "ok" and "response 402 unpaid" in outcomes:
+            self.complaints.append("its payment was closed while the request was running")
+        if self.own_item and "response 409 insufficient_stock" in outcomes:
+            self.complaints.append("its own earlier attempt blocked a retry")
 
     def _post(self, action, form, fault):
         """Send a request, and describe its outcome."""
@@ -91,6 +103,8 @@ class Customer:
         return self._random.random() < probability
 
     def _choose_basket(self):
+        if self.own_item:
+            return {self.own_item: 1}
         skus = self._random.sample(list(UNITS_PER_CUSTOMER), self._random.randint(1, 2))
         return {sku: self._random.randint(1, 2) for sku in skus}
 

@@ -31,7 +31,7 @@ with patch.dict("os.environ", DJANGO_SETTINGS_MODULE="django_shop.settings", SHO
     settings.LOGGING_CONFIG = None  # Leave the logging of other tests alone.
     django.setup()
 
-from django_shop import checkout, payments, views
+from django_shop import checkout, payments, variants, views
 from django_shop.models import Order
 from django_shop_check import __main__ as check
 from django_shop_check.audit import audit_money, audit_stock
@@ -68,7 +68,8 @@ def postgresql():
 @pytest.fixture
 def database(request, tmp_path):
     """An empty orders table. A worker that would wait for a lock gets an error instead."""
-    options = {"NAME": tmp_path / "shop.sqlite3", "OPTIONS": {"timeout": 0}}
+    no_waiting = connections.settings["default"]["OPTIONS"] | {"timeout": 0}
+    options = {"NAME": tmp_path / "shop.sqlite3", "OPTIONS": no_waiting}
     if getattr(request, "param", "sqlite") == "postgresql":
         options = request.getfixturevalue("postgresql")
     with patch.dict(connections.settings["default"], options):
@@ -292,6 +293,96 @@ def test_reconciler_ignores_other_sales_channels(store, reference):
     assert checkout.reconcile()
     assert (store.available("VASE"), Order.objects.count()) == (0, 0)
     store.release(other)
+
+
+@pytest.mark.parametrize("units", [1, 2])
+def test_order_is_not_refunded_once_a_parcel_has_left(store, units):
+    pay(basket={"MUG": 2})
+    store.fulfill(Order.objects.get().reservation_id, {"MUG": units})
+    assert [post("cancel"), post("ship")] == [409, 200]
+
+
+def test_order_that_was_released_by_hand_is_not_reported_as_shipped_or_refunded(store):
+    pay()
+    released = store.release(Order.objects.get().reservation_id)
+    assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 409]
+    payments.refund(checkout.payment_of(released))
+    Order.objects.filter(number="1").update(state="cancelled")
+
+
+@pytest.mark.skipif(django.VERSION < (5, 1), reason="needs transaction_mode")
+def test_sqlite_request_takes_the_lock_before_it_reads(store):
+    """SQLite does not wait for the write lock on behalf of a transaction that has already read."""
+    pay()
+    with transaction.atomic(), pytest.raises(OperationalError, match="lock"):
+        in_another_worker(transaction.atomic(Order.objects.count))
+
+
+def test_pages_answer_while_a_checkout_has_the_lock(store, monkeypatch):
+    def browse():
+        assert browser().get("/products/MUG").status_code == 200
+        assert state() == "unpaid"
+
+    monkeypatch.setattr(views, "stock", store)
+    pay("declined")
+    with after("reserve", partial(in_another_worker, browse)):
+        assert pay() == 200
+
+
+@transaction.atomic
+def open_page():
+    return variants.open_payment_page("1", LAST_UNIT)
+
+
+def leave_page(url, outcome):
+    """End a payment page at the provider, and deliver its webhook."""
+    statement = "UPDATE payments SET state = ? WHERE id = ? AND state = 'pending'"
+    payments._execute(statement, outcome, urlsplit(url).path.removeprefix("/"))
+    assert checkout.reconcile_order("1")
+
+
+@pytest.mark.parametrize(("outcome", "available"), [("paid", 0), ("expired", 1)])
+def test_payment_page_keeps_the_goods_until_it_ends(store, outcome, available):
+    page = open_page()
+    assert checkout.reconcile()
+    assert store.available("VASE") == 0
+    leave_page(page, outcome)
+    assert store.available("VASE") == available
+
+
+def test_old_payment_page_neither_pays_nor_closes_the_new_one(store):
+    old = open_page()
+    new = open_page()
+    leave_page(old, "paid")
+    assert state() == "unpaid"
+    leave_page(new, "paid")
+    assert (state(), open_page()) == ("paid", None)
+
+
+def test_cancellation_closes_the_payment_page(store):
+    page = open_page()
+    assert [post("cancel"), pay(number=2)] == [200, 200]
+    leave_page(page, "paid")
+
+
+@transaction.atomic
+def pay_cart(cart, card="ok"):
+    return variants.check_out_cart("1", cart, card).state
+
+
+@pytest.mark.parametrize("card", ["ok", "declined"])
+@pytest.mark.parametrize("step", ["commit", "charge", "settle"])
+def test_cart_is_paid_once_after_a_failed_attempt(store, step, card):
+    cart = store.reserve(LAST_UNIT, reference="web-1")
+    fail_after(step, partial(pay_cart, cart, card))
+    assert [pay_cart(cart), pay_cart(cart)] == ["paid", "paid"]
+
+
+def test_cart_needs_the_reference_of_its_order(store):
+    cart = store.reserve(LAST_UNIT, reference="cart-1")
+    with pytest.raises(ValueError, match="web-1"):
+        pay_cart(cart)
+    store.release(cart)
 
 
 @pytest.mark.slow
