@@ -16,6 +16,7 @@ PAY_FAULTS = [
     "kill -9 after reserve",
     "rollback after charge",
     "late reserve",
+    "pause after reserve",
     "kill -9 after the view",
     "rollback after the view",
 ]
@@ -75,7 +76,7 @@ class Customer:
             outcomes = list(clicks.map(lambda fault: self._post("pay", form, fault), faults))
         self.events.update(outcomes)
         if card == "ok" and "response 402 unpaid" in outcomes:
-            self.complaints.append("its payment was closed while the request was running")
+            self.complaints.append("a good card was refused")
         if self.own_item and "response 409 insufficient_stock" in outcomes:
             self.complaints.append("its own earlier attempt blocked a retry")
 

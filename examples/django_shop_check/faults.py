@@ -31,7 +31,7 @@ def record(event):
 
 
 def inject_after(owner, name, step):
-    """Let a request die or fail after a function has returned."""
+    """Let a request die, fail or pause after a function has returned."""
     function = getattr(owner, name)
 
     def faulty(*args, **kwargs):
@@ -42,6 +42,9 @@ def inject_after(owner, name, step):
         if fault == f"rollback after {step}":
             record(fault)
             raise RuntimeError(fault)
+        if fault == f"pause after {step}":  # Long enough for a reconciler to find the attempt.
+            record(fault)
+            time.sleep(3 * DELAY_S)
         return result
 
     setattr(owner, name, faulty)
