@@ -137,3 +137,12 @@ def test_reservation_commands_report_invalid_arguments(
 )
 def test_duration_accepts_unit_suffixes(text: str, seconds: float) -> None:
     assert duration(text) == seconds
+
+
+def test_reserve_warns_if_it_replays_a_released_reservation(shop: CommandLine) -> None:
+    stocked(shop, "ended-1")
+    order = "ended-1=1", "--idempotency-key", "ended-1"
+    shop("release", reserved(shop, *order))
+    again = shop("reserve", *order, "--json")
+    assert (again.status, again.json["state"]) == (0, "released")
+    assert again.err.startswith("warning: The idempotency key was already used")

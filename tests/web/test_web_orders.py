@@ -325,3 +325,18 @@ def test_openapi_document_offers_if_match_only_where_a_reservation_supports_it()
         if "/reservations" in path and "If-Match" in [p["name"] for p in operation["parameters"]]
     }
     assert conditional == {("get", "/reservations/{id}"), ("post", "/reservations/{id}/amend")}
+
+
+async def test_replay_of_a_released_reservation_has_a_warning_header(call):
+    order = {"lines": {"MUG": 1}}
+    await call("POST", "/reservations", order, idempotency_key="order")
+    await call("POST", "/reservations/1/release", {})
+    again = await call("POST", "/reservations", order, idempotency_key="order")
+    assert "no units are reserved" in again.headers["distinv-warning"]
+
+
+async def test_problem_names_the_open_orders_that_prevent_an_adjustment(call):
+    await call("POST", "/reservations", {"lines": {"MUG": 7}})
+    loss = {"lines": {"MUG": -6}}
+    for path, body in ("/adjust", loss), ("/execute", {"ops": [{"op": "adjust", **loss}]}):
+        assert b"10 to 4, because open orders have 7" in (await call("POST", path, body)).body
