@@ -59,11 +59,11 @@ def _plain_text(text: str) -> str | None:
 def _plain_error(error: DistinvError) -> Row:
     """Return an error's code and attributes.
 
-    The model predicts neither the message nor the reason from which the message is formatted.
+    The model predicts neither the message nor the values from which the message is formatted.
     """
     row = {"code": error.code}
     for name, value in vars(error).items():
-        if name.lstrip("_") != "reason":
+        if name.lstrip("_") not in ("reason", "obstacles"):
             row[name] = plain(value)
     return row
 
