@@ -21,6 +21,7 @@ TITLES = {
     "workers": "Worker processes compared with PostgreSQL",
     "keyed": "Orders with and without keys, compared with JetStream",
     "long-day": "Orders without a pause",
+    "busy-day": "Back-office work in a chain of shops",
     "sizing": "Cost of the history",
     "upgrade": "Rolling upgrade",
     "compare": "Updates and reads compared with other systems",
