@@ -145,7 +145,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         logging.lastResort.addFilter(_is_not_wrong_key_notice)
     given = sys.argv[1:] if arguments is None else arguments
     try:
-        options = make_parser().parse_args(given)
+        options = make_parser().parse_args(_with_help_option(given))
     except SystemExit as end:
         if end.code == USAGE_ERROR and "--json" in given:
             print_json({"error": describe(InvalidRequest(*end.__notes__))})
@@ -171,6 +171,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except MemoryError:  # Python would exit with status 1, which `verify` uses for a damaged store.
         say("distinv: out of memory; run the command again with more memory", to=sys.stderr)
         return UNAVAILABLE
+
+
+def _with_help_option(arguments: Sequence[str]) -> Sequence[str]:
+    """Translate `help [COMMAND]`, or no arguments at all, to `[COMMAND] --help`."""
+    if not arguments:
+        return ["--help"]
+    if arguments[0] != "help":
+        return arguments
+    # After `--`, the option would count as an argument, and the command would run.
+    command = [word for word in arguments if word not in ("help", "--")]
+    return [*command, "--help"]
 
 
 def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:

@@ -10,7 +10,7 @@ import pytest
 from command_line import CommandLine
 
 from distinv.cli.help import help_with_default
-from distinv.cli.main import make_parser
+from distinv.cli.main import main, make_parser
 from distinv.config import lan
 
 NO_DEFAULT = {
@@ -100,3 +100,20 @@ def test_help_fits_80_columns() -> None:
     for parser in parsers(make_parser()):
         _, _, after_usage = parser.format_help().partition("\n\n")
         assert max(map(len, after_usage.splitlines())) <= 80, parser.prog
+
+
+@pytest.mark.parametrize(
+    ("words", "usage"),
+    [
+        ("", "distinv [-h]"),
+        ("help", "distinv [-h]"),
+        ("help help", "distinv [-h]"),
+        ("help serve", "distinv serve"),
+        ("help plugins --", "distinv plugins"),
+    ],
+)
+def test_help_needs_no_option(words: str, usage: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as end:
+        main(words.split())
+    assert end.value.code == 0
+    assert capsys.readouterr().out.startswith(f"usage: {usage}")
