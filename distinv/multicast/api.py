@@ -8,6 +8,11 @@ The server's engine calls the strategy, passing the current time in microseconds
 election, methods must be deterministic and do no I/O. `Unicast` uses the reliable FIFO link to one
 peer. `Group` sends one unreliable datagram to all servers, if the transport and the network support
 it.
+
+A strategy may relay messages through other servers. It gets no list of members, so it need not
+check the ids that it reads from a message: a `Unicast` to an unknown id never arrives, and the core
+verifies the source of a `Deliver`. A malformed message must cause no exception, and at most 64
+actions.
 """
 
 from __future__ import annotations
@@ -86,7 +91,11 @@ class Multicast(Protocol):
         ...
 
     def on_peer_lost(self, peer: NodeId, now: int) -> Iterable[MulticastAction]:
-        """Handle a reset of the link to `peer`. All messages in flight to that peer are lost."""
+        """Handle a reset of the link to `peer`. All messages in flight to that peer are lost.
+
+        This includes the messages that `peer` should have relayed. Their recipients are not
+        notified, and must detect the gap.
+        """
         ...
 
     def on_deadline(self, now: int) -> Iterable[MulticastAction]: ...

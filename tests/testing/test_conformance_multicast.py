@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 import pytest
 from numbered import Begin, Numbered, decoder
+from relaying import HEADER, Relaying
 from small_plans import SPLIT
 
 from distinv.entry import NodeId
@@ -28,6 +29,15 @@ from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 TestFanout = MulticastSuite.of(fanout)
 TestGroup = MulticastSuite.of(group)
 TestNumbered = MulticastSuite.of(Numbered)
+
+
+class TestRelaying(MulticastSuite):
+    factory = staticmethod(Relaying)
+
+    @pytest.mark.parametrize("seed", [2])  # One simulation is enough for a test of the suite.
+    def test_clusters_under_faults_are_safe_and_live(self, seed: int) -> None:
+        super().test_clusters_under_faults_are_safe_and_live(seed)
+
 
 Actions = Iterable[MulticastAction]
 
@@ -252,6 +262,18 @@ def test_suite_allows_a_multicast_to_stall() -> None:
     MulticastSuite.of(
         Stalls
     )().test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls()
+
+
+@pytest.mark.parametrize(("sender", "recipient"), [(1, 99), (99, 2), (2, 2)])
+def test_harness_allows_invalid_ids_only_with_noise(sender: int, recipient: int) -> None:
+    net = MulticastHarness(Relaying, 3)
+    body = HEADER.pack(sender, recipient, 0, 0)
+    actions = list(net.machines[NodeId(2)].on_message(NodeId(1), body, 0))
+    with pytest.raises(AssertionError, match=r"not a peer|unknown server"):
+        net.act(NodeId(2), actions)
+    net.has_noise = True
+    net.act(NodeId(2), actions)
+    assert net.is_idle()
 
 
 def test_failure_message_includes_the_trace() -> None:

@@ -141,12 +141,13 @@ class MulticastSuite(DeterministicSuite):
         """Malformed messages cause neither an exception nor a flood of actions.
 
         Any process with the key can send to the group, even if it runs another version or another
-        multicast plugin.
+        multicast plugin. A plugin has no list of members, so it may pass on any id that it reads.
         """
         random = Random(11)
         net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(TIMEOUT_US)
+        net.has_noise = True
         for body in noise(random, net.bodies()):
             actions = deliver_noise(net, body, "the multicast")
             assert len(actions) <= ACTIONS_MAX, f"{body[:40]!r} caused {len(actions)} actions"

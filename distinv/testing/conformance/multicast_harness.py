@@ -46,6 +46,11 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         super().__init__(seed)
         self.loss = loss
         self.reordering = reordering
+        self.has_noise = False
+        """Whether messages may be malformed, so that a relay can read any id from them.
+
+        Actions with an invalid id then have no effect. Otherwise, they show a bug in the plugin.
+        """
         self.durable_us = 3 * LATENCY_US
         """Delay between the delivery of a message and its acknowledgement."""
         self._sent: dict[tuple[int, int], list[list[bytes]]] = {}
@@ -167,11 +172,17 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         )
         self._bodies[body] = None
 
+    def _is_peer(self, server: NodeId, other: NodeId) -> bool:
+        self.require(isinstance(other, int), f"a server id must be an int, not {other!r}")
+        return other in self.machines and other != server
+
     def _unicast(self, source: NodeId, action: Unicast) -> None:
-        to, resets = action.to, self._links[source, action.to]
-        assert to in self.machines and to != source, (  # noqa: PT018
-            f"server {source} sent a message to {to}, which is not a peer; {self.format_trace()}"
-        )
+        to = action.to
+        if not self._is_peer(source, to):
+            problem = f"server {source} sent a message to {to}, which is not a peer"
+            self.require(self.has_noise, problem)
+            return
+        resets = self._links[source, to]
 
         def arrive() -> None:
             if self._links[source, to] == resets:
@@ -195,7 +206,10 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
     def _deliver(self, to: NodeId, action: Deliver) -> None:
         self.note(f"{to} delivers {format_body(action.body)} from {action.source}")
-        self.require(action.source != to, f"server {to} delivered its own message")
+        if not self._is_peer(to, action.source):
+            problem = f"server {to} delivered its own message, or one from an unknown server"
+            self.require(self.has_noise, problem)
+            return
         self._delivered.setdefault((action.source, to), []).append(action.body)
         if isinstance(self.machines[action.source], Acknowledged):
             self._acknowledge(to, action)
