@@ -6,11 +6,12 @@ only at startup; clusters and clients keep just the factories.
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import sys
 from collections.abc import Iterable, Mapping
-from functools import lru_cache
+from functools import cache, lru_cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from distinv.sharedlog.urls import ChosenLog
     from distinv.storage.api import StorageFactory
     from distinv.transport.api import TransportFactory
+
+LOGGER = logging.getLogger("distinv.plugins")
 
 _HOOKS = {
     "election": "distinv_elections",
@@ -70,35 +73,52 @@ class Listed:
     origin: Origin
 
 
+@frozen
+class _Offer:
+    """A factory that a hook returned."""
+
+    kind: str
+    name: str
+    factory: Any
+    origin: Origin
+    is_optional: bool
+    """Whether the plugin is merely installed, and neither built in nor passed in code."""
+
+
 class Plugins:
     """Registry of the built-in, installed and explicitly passed plugins.
+
+    A broken installed plugin is left out with a warning, because the program may not need it.
+    Selecting it then raises an error that gives the cause.
 
     Args:
         plugins: Additional plugin modules or objects.
         installed: Whether to load plugins from the entry points of installed packages.
 
     Raises:
-        PluginError: If a plugin cannot be loaded, has no hooks or a misspelled one, or provides a
-            name that is already taken. The message is one line and names the plugin.
+        PluginError: If one of `plugins` has no hooks, has a misspelled or failing one, or provides
+            a name that is already taken. The message is one line and names the plugin.
     """
 
     def __init__(self, plugins: Iterable[object] = (), *, installed: bool = True) -> None:
-        from distinv._util.version import __version__
-
-        self._manager = pluggy.PluginManager(hookspecs.PROJECT)
-        self._manager.add_hookspecs(hookspecs)
-        self._origins: dict[str, Origin] = {}
-        self._register(builtin, Origin("distinv", __version__))
+        self._registered: list[object] = [builtin]
+        self._offers: list[_Offer] = []
+        self._problems: list[str] = []
+        self._collected: dict[str, dict[str, _Offer]] = {}
+        given = tuple(plugins)
         if installed:
-            for entry, origin in _entry_points(tuple(map(_with_mtime, sys.path))):
-                self._register(_load(entry), origin)
-        for plugin in plugins:
-            self._register(plugin, Origin(_describe(plugin), ""))
-        self._collected: dict[str, dict[str, tuple[Any, Origin]]] = {}
-        # Report errors in third-party plugins now, but load the built-ins only on demand.
-        for kind in _HOOKS:
-            if any(each.plugin is not builtin for each in self._implementations(kind)):
-                self._factories(kind)
+            self._register_installed(given)
+        for plugin in given:
+            self._register(plugin, Origin(_describe(plugin), ""), is_optional=False)
+        # Report conflicts of names now, but load the other built-ins only on demand.
+        for offer in self._offers:
+            self._factories(offer.kind)
+        for problem in self._problems:
+            _warn_once(problem)
+
+    def problems(self) -> tuple[str, ...]:
+        """Return a message for each installed plugin, or name of one, that was left out."""
+        return tuple(self._problems)
 
     def election(self, choice: str | ElectionFactory) -> ElectionFactory:
         """Return the election factory with this name, or `choice` itself if it is a factory.
@@ -173,7 +193,12 @@ class Plugins:
     def observers(self) -> tuple[tuple[str, ObserverFactory], ...]:
         """Return the name and factory of every observer, sorted by name."""
         found = self._factories("observer")
-        return tuple((name, found[name][0]) for name in sorted(found))
+        return tuple((name, found[name].factory) for name in sorted(found))
+
+    def optional_observers(self) -> tuple[str, ...]:
+        """Return the names of the observers that are installed, but were not passed in code."""
+        found = self._factories("observer")
+        return tuple(name for name, offer in found.items() if offer.is_optional)
 
     def names(self, kind: str) -> tuple[str, ...]:
         """Return the sorted names available for a kind, such as `election` or `multicast`."""
@@ -182,7 +207,7 @@ class Plugins:
     def listing(self) -> tuple[Listed, ...]:
         """Return all available factories, grouped by kind and sorted by name."""
         return tuple(
-            Listed(kind, name, self._factories(kind)[name][1])
+            Listed(kind, name, self._factories(kind)[name].origin)
             for kind in _HOOKS
             for name in self.names(kind)
         )
@@ -193,8 +218,10 @@ class Plugins:
         found = self._factories(kind)
         if choice not in found:
             choices = ", ".join(sorted(found))
-            raise PluginError(f"unknown {kind} {choice!r}; choose one of: {choices}")
-        return cast("_Factory", found[choice][0])
+            text = f"unknown {kind} {choice!r}; choose one of: {choices}"
+            # The names of a plugin that cannot be loaded are unknown, so any may be the cause.
+            raise PluginError(". Note: ".join([text, *self._problems]))
+        return cast("_Factory", found[choice].factory)
 
     def _choose_with_argument(self, kind: str, choice: str | _Factory) -> _Factory:
         if not isinstance(choice, str) or ":" not in choice:
@@ -207,44 +234,65 @@ class Plugins:
 
         return cast("_Factory", open_with_argument)
 
-    def _register(self, plugin: object, origin: Origin) -> None:
-        if self._manager.is_registered(plugin):
+    def _register_installed(self, given: tuple[object, ...]) -> None:
+        """Register the entry points. A broken plugin stays unregistered, so passing it fails."""
+        for entry, origin in _entry_points(tuple(map(_with_mtime, sys.path))):
+            try:
+                plugin = _load(entry)
+                self._register(plugin, origin, is_optional=plugin not in given)
+            except PluginError as error:
+                self._problems.append(f"{error}; the plugin is disabled, so fix or uninstall it")
+
+    def _register(self, plugin: object, origin: Origin, *, is_optional: bool) -> None:
+        """Add all factories of a plugin, or raise PluginError and add none."""
+        if plugin in self._registered:
             return
-        if isinstance(plugin, type):
-            raise PluginError(f"plugin {origin} is a class; pass an instance instead")
-        name = f"{len(self._origins)} {origin}"
-        try:
-            self._manager.register(plugin, name)
-            self._manager.check_pending()
-        except pluggy.PluginValidationError as error:
-            raise PluginError(f"invalid plugin {origin}: {_one_line(error)}") from error
-        if not self._manager.get_hookcallers(plugin):
-            raise PluginError(f"plugin {origin} has no function marked @hookimpl")
-        self._origins[name] = origin
+        hooks = _hooks_of(plugin, origin)
+        self._offers += _offers_of(hooks, origin, _HOOKS, is_optional=is_optional)
+        self._registered.append(plugin)
 
-    def _implementations(self, kind: str) -> list[pluggy.HookImpl]:
-        caller: pluggy.HookCaller = getattr(self._manager.hook, _HOOKS[kind])
-        return caller.get_hookimpls()
+    def _factories(self, kind: str) -> dict[str, _Offer]:
+        """Return the usable factories of one kind, by name."""
+        if kind not in self._collected:
+            self._collected[kind] = self._collect(kind)
+        return self._collected[kind]
 
-    def _factories(self, kind: str) -> dict[str, tuple[Any, Origin]]:
-        """Return the factories of one kind, by name.
+    def _collect(self, kind: str) -> dict[str, _Offer]:
+        """Assign each name to its plugin.
 
-        Each plugin is called separately, so that an error can name the plugin that caused it.
+        A built-in keeps its name. If installed plugins share a name, none gets it, because their
+        order may differ between servers.
         """
-        if kind in self._collected:
-            return self._collected[kind]
-        found: dict[str, tuple[Any, Origin]] = {}
-        for implementation in self._implementations(kind):
-            origin = self._origins[implementation.plugin_name]
-            for name, factory in _call_hook(implementation, kind, origin):
-                if name in found:
-                    raise PluginError(
-                        f"two plugins provide the {kind} {name!r}: {found[name][1]} and "
-                        f"{origin}; remove one"
-                    )
-                found[name] = (factory, origin)
-        self._collected[kind] = found
-        return found
+        from distinv._util.version import __version__
+
+        origin = Origin("distinv", __version__)
+        built_in = _offers_of(_built_in_hooks(), origin, [kind], is_optional=False)
+        first_offers = {offer.name: offer for offer in built_in}
+        usable = dict(first_offers)
+        for offer in self._offers:
+            if offer.kind != kind:
+                continue
+            first = first_offers.setdefault(offer.name, offer)
+            if first is offer:
+                usable[offer.name] = offer
+                continue
+            conflict = (
+                f"two plugins provide the {kind} {offer.name!r}: {first.origin} and {offer.origin}"
+            )
+            if offer.is_optional and first in built_in:
+                self._problems.append(f"{conflict}; the built-in one is used, so rename the other")
+            elif offer.is_optional and first.is_optional:
+                self._problems.append(f"{conflict}; both are disabled, so remove one")
+                usable.pop(offer.name, None)
+            else:
+                raise PluginError(f"{conflict}; remove one")
+        return usable
+
+
+@cache
+def _warn_once(problem: str) -> None:
+    """Log a problem once per process, because a program may create several registries."""
+    LOGGER.warning("%s", problem)
 
 
 def plugins_with(plugins: Iterable[object]) -> Plugins:
@@ -277,6 +325,40 @@ def _with_mtime(directory: str) -> tuple[str, int]:
         return directory, 0
 
 
+def _offers_of(
+    hooks: pluggy.HookRelay, origin: Origin, kinds: Iterable[str], *, is_optional: bool
+) -> list[_Offer]:
+    """Call a plugin's hooks for these kinds, or raise a PluginError that names the plugin."""
+    offers = []
+    for kind in kinds:
+        caller: pluggy.HookCaller = getattr(hooks, _HOOKS[kind])
+        for implementation in caller.get_hookimpls():
+            for name, factory in _call_hook(implementation, kind, origin):
+                offers.append(_Offer(kind, name, factory, origin, is_optional))
+    return offers
+
+
+@cache
+def _built_in_hooks() -> pluggy.HookRelay:
+    return _hooks_of(builtin, Origin("distinv", ""))
+
+
+def _hooks_of(plugin: object, origin: Origin) -> pluggy.HookRelay:
+    """Validate a plugin in a manager of its own, so that its errors cannot affect the others."""
+    if isinstance(plugin, type):
+        raise PluginError(f"plugin {origin} is a class; pass an instance instead")
+    manager = pluggy.PluginManager(hookspecs.PROJECT)
+    manager.add_hookspecs(hookspecs)
+    try:
+        manager.register(plugin, str(origin))
+        manager.check_pending()
+    except Exception as error:  # Even a plugin's attributes can raise.
+        raise PluginError(f"invalid plugin {origin}: {_one_line(error)}") from error
+    if not manager.get_hookcallers(plugin):
+        raise PluginError(f"plugin {origin} has no function marked @hookimpl")
+    return manager.hook
+
+
 def _call_hook(
     implementation: pluggy.HookImpl, kind: str, origin: Origin
 ) -> list[tuple[str, object]]:
@@ -286,7 +368,7 @@ def _call_hook(
     try:
         answer: Any = implementation.function()
         pairs = list(answer.items() if isinstance(answer, Mapping) else answer)
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise PluginError(f"{hook} of {origin} failed: {_one_line(error)}") from error
     for pair in pairs:
         _check(pair, hook, origin)
@@ -311,10 +393,9 @@ def _check(pair: object, hook: str, origin: Origin) -> None:
 def _load(entry: EntryPoint) -> object:
     try:
         return entry.load()
-    except Exception as error:
+    except (Exception, SystemExit) as error:  # Some modules exit if a dependency is missing.
         raise PluginError(
-            f"plugin {entry.name!r} from {_origin_of(entry)} cannot be loaded: "
-            f"{_one_line(error)}; fix or uninstall it"
+            f"plugin {entry.name!r} from {_origin_of(entry)} cannot be loaded: {_one_line(error)}"
         ) from error
 
 

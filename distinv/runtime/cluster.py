@@ -136,7 +136,11 @@ class Cluster:
             )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
-        self._observer_group = ObserverGroup(registry.observers(), self._name, self._server_name)
+        self._observer_group = ObserverGroup(
+            registry.observers(), self._name, self._server_name, registry.optional_observers()
+        )
+        # A disabled plugin may contain an observer, so the server's status must report it.
+        self._observer_group.failures += registry.problems()
         discovery = discovery or ("static" if addresses else "beacon")
         self._plan = Plan(
             settings=Settings(

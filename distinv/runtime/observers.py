@@ -137,6 +137,16 @@ class CommandAnswered:
     """Trace context sent by the client's tracer; usually empty."""
 
 
+def _start_observer(name: str, factory: ObserverFactory, context: ObserverContext) -> Observer:
+    try:
+        observer: Observer = checked("observer", name, factory)(context)
+    except PluginError:
+        raise
+    except DistinvError as error:
+        raise PluginError(f"the observer {name} failed to start: {error!r}") from error
+    return observer
+
+
 @renamed_members(say="log", complain="log_error", tell="emit")
 class ObserverGroup:
     """Delivers one server's events to the logger and to its observers."""
@@ -145,19 +155,25 @@ class ObserverGroup:
     """Whether there is at least one observer in addition to the logger."""
 
     def __init__(
-        self, factories: Iterable[tuple[str, ObserverFactory]], cluster_name: str, server_name: str
+        self,
+        factories: Iterable[tuple[str, ObserverFactory]],
+        cluster_name: str,
+        server_name: str,
+        optional: Sequence[str] = (),
     ) -> None:
+        """Start the observers. A failure raises PluginError, unless the name is in `optional`."""
         context = ObserverContext(cluster_name, server_name)
         self._server_name = server_name
         self._observers: list[tuple[str, Observer]] = []
         self.failures: list[str] = []
         for name, factory in factories:
             try:
-                self._observers.append((name, checked("observer", name, factory)(context)))
-            except PluginError:
-                raise
-            except DistinvError as error:
-                raise PluginError(f"the observer {name} failed to start: {error!r}") from error
+                self._observers.append((name, _start_observer(name, factory, context)))
+            except PluginError as error:
+                if name not in optional:
+                    raise
+                self.failures.append(str(error))
+                LOGGER.warning("%s: %s; the server runs without it", server_name, error)
         self.attentive = bool(self._observers)
 
     def log(self, text: str, level: str = "info") -> None:

@@ -17,11 +17,14 @@ from distinv.client.client import InventoryClient
 from distinv.config import Network
 from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
 from distinv.discovery.static import open_static
-from distinv.errors import ConfigError, PluginError
+from distinv.errors import ConfigError, DistinvError, PluginError
 from distinv.plugins import builtin
 from distinv.plugins.hookspecs import hookimpl
 from distinv.plugins.manager import Plugins
 from distinv.plugins.observer import Observer, ObserverContext
+from distinv.runtime.cluster import Cluster
+from distinv.testing import MemoryCluster, simulate
+from distinv.testing.simulator.plan import draw_plan
 
 
 def some_factory(context: object) -> Any:
@@ -356,8 +359,9 @@ def test_installed_plugin_can_also_be_passed_explicitly(site: Path) -> None:
 def test_name_conflict_of_installed_plugins_names_both_packages(site: Path) -> None:
     install(site, "some-election", GOOD)
     install(site, "other-election", GOOD)
+    plugins = Plugins()
     with pytest.raises(PluginError) as raised:
-        Plugins()
+        plugins.election("theirs")
     text = one_line(raised)
     assert "some-election 1.2" in text
     assert "other-election 1.2" in text
@@ -369,21 +373,98 @@ def test_name_conflict_of_installed_plugins_names_both_packages(site: Path) -> N
         ("import no_such_module_of_theirs", "ModuleNotFoundError"),
         ("raise RuntimeError('not\\nmy day')", "RuntimeError: not my day"),
         ("def broken(:", "SyntaxError"),
+        ("raise SystemExit('no driver')", "SystemExit: no driver"),
     ],
 )
 def test_plugin_import_failure_is_reported_in_one_line(site: Path, source: str, says: str) -> None:
     install(site, "broken-election", source)
+    plugins = Plugins()
     with pytest.raises(PluginError) as raised:
-        Plugins()
+        plugins.election("theirs")
     text = one_line(raised)
-    assert text.startswith("plugin 'door' from broken-election 1.2 cannot be loaded: ")
+    assert "plugin 'door' from broken-election 1.2 cannot be loaded: " in text
     assert says in text
 
 
-def test_plugin_module_without_hooks_is_an_error(site: Path) -> None:
-    install(site, "empty-election", "")
-    with pytest.raises(PluginError, match=r"empty-election 1\.2 has no function"):
-        Plugins()
+def hook(definition: str) -> str:
+    """Return the source of a plugin with one hook."""
+    return f"from distinv import hookimpl\n@hookimpl\ndef distinv_{definition}\n"
+
+
+@pytest.mark.parametrize(
+    ("source", "says"),
+    [
+        ("", "has no function"),
+        (hook("elections(config): return {}"), "config"),
+        (hook("electoins(): return {}"), "electoins"),
+        (hook("elections(): return {'x': print}") + hook("logs(): 1 / 0"), "ZeroDivisionError"),
+        (hook("elections(): return {'bully': print}"), "two plugins"),
+    ],
+)
+def test_broken_plugin_warns_once_and_fails_only_if_selected(
+    site: Path, caplog: pytest.LogCaptureFixture, source: str, says: str
+) -> None:
+    install(site, "unused", source)
+    install(site, "some-election", GOOD)
+    InventoryClient("shop")
+    plugins = Plugins()
+    (warning,) = caplog.messages
+    assert "unused 1.2" in warning
+    assert plugins.names("election") == ("bully", "ring", "theirs")
+    assert plugins.election("bully") is builtin.distinv_elections()["bully"]
+    with pytest.raises(PluginError, match=says):
+        plugins.election("x")
+    with pytest.raises(PluginError, match=says):
+        Plugins([sys.modules["unused"]])
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path) -> None:
+    install(site, "unloadable", "raise OSError('\\udcff' + 'long' * 9000)")
+    install(site, "auditor", hook("observers(): return {'audit': lambda context: 1 / 0}"))
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        (reply,) = await client.status()
+        with pytest.raises(DistinvError, match="distinv status"):
+            await client.switch(election="theirs")
+    observer, unloadable = reply.plugin_failures
+    assert observer.startswith("the observer audit failed to start")
+    assert "unloadable 1.2 cannot be loaded" in unloadable
+    with pytest.raises(PluginError, match="the observer audit failed to start"):
+        Cluster("shop", data_dir=site / "data", plugins=[sys.modules["auditor"]])
+
+
+# --- the simulator ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("kind", "factory"), [("election", "ring.Ring"), ("multicast", "fanout.fanout")]
+)
+def test_simulator_uses_an_installed_plugin_only_if_selected(
+    site: Path, kind: str, factory: str
+) -> None:
+    source = f"""
+        import distinv
+        started = []
+
+        def create(context):
+            started.append(context.self_id)
+            return distinv.{kind}.{factory}(context)
+
+        @distinv.hookimpl
+        def distinv_{kind}s():
+            return dict(custom=create)
+    """
+    install(site, "homework", source)
+    plan = draw_plan(5823).changed(["servers=3", "events=300", "mixed=True"]).only([])
+    simulate(5823, plan=plan)
+    assert "homework" not in sys.modules
+    outcome = simulate(5823, plan=plan.changed([f"{kind}=custom"]))
+    assert outcome.failure == ""
+    assert len(set(sys.modules["homework"].started)) == 3
+    assert f"--set {kind}=custom" in outcome.plan.options_from(plan)
+    with pytest.raises(ConfigError, match=r"one of .*, custom$"):
+        plan.changed([f"{kind}=other"])
 
 
 # --- many clients -----------------------------------------------------------------------------

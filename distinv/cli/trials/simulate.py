@@ -40,7 +40,8 @@ def add_to(commands: Commands) -> None:
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="override a simulation setting, such as multicast=group (can be repeated)",
+        help="override a simulation setting, such as multicast=group, or election=NAME for an "
+        "installed plugin (can be repeated)",
     )
     bug = parser.add_mutually_exclusive_group()
     bug.add_argument(

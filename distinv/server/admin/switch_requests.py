@@ -156,7 +156,8 @@ class SwitchRequests:
             alternatives = ", ".join(self._installed_everywhere(kind, lists))
             return (
                 f"the {kind} {name!r:.40} is not installed on {self._names_of(lacking)}; install "
-                f"it and restart each of them, or choose one of: {alternatives}"
+                "it and restart each of them (`distinv status` shows plugins that failed to load), "
+                f"or choose one of: {alternatives}"
             )
         failing = [server for server in lists if _trial_failure(kind, lists[server])]
         if failing:

@@ -43,7 +43,7 @@ class RunningPlugins:
         node, found = self._context.node, self._context.settings.plugin_failures()
         if node.election_failure:
             found.append(f"the {node.election_failure:.300}")
-        return tuple(found)
+        return tuple(map(_summary, found))
 
     def try_out(self, kind: str, name: str) -> str:
         """Create and discard a plugin. Return the reason why that fails, or ""."""
@@ -132,6 +132,6 @@ class RunningPlugins:
         return plugin
 
 
-def _summary(error: PluginError) -> str:
+def _summary(error: PluginError | str) -> str:
     """Return the message in a form that the wire accepts, even if it quotes an invalid path."""
     return str(error)[:500].encode(errors="replace").decode()

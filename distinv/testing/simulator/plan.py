@@ -10,6 +10,7 @@ import attrs
 from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
+from distinv.plugins.manager import plugins_with
 from distinv.testing.simulator.cluster.cluster import LEADER
 from distinv.testing.simulator.cluster.server_store import DAMAGES
 from distinv.testing.simulator.cluster.settings import (
@@ -172,11 +173,19 @@ BOUNDS: dict[str, tuple[float, float]] = {
 _CHOICES = {"election": (*ELECTIONS, *HOSTILE), "multicast": MULTICASTS, "connected": CONNECTED}
 
 
+def _check_choice(name: str, text: str) -> None:
+    """Accept the simulator's own choices. Load the installed plugins only for another name."""
+    choices = list(_CHOICES[name])
+    if text not in choices and name in ("election", "multicast"):
+        choices += [plugin for plugin in plugins_with(()).names(name) if plugin not in choices]
+    if text not in choices:
+        raise ValueError(f"one of {', '.join(choices)}")
+
+
 def _value(name: str, text: str, like: object) -> object:
     """Parse a setting's value. Raise ValueError with a description of the allowed values."""
     if name in _CHOICES:
-        if text not in _CHOICES[name]:
-            raise ValueError(f"one of {', '.join(_CHOICES[name])}")
+        _check_choice(name, text)
         return text
     if isinstance(like, bool):
         if text not in ("True", "False"):

@@ -20,6 +20,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
+from distinv.plugins.manager import plugins_with
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.settings import LATER_SEEDS
@@ -122,6 +123,11 @@ class Simulation:
         schedule: Schedule | None = None,
         recording: Recording | None = None,
     ) -> None:
+        # The simulator's own names come first, so that no installed plugin changes a seed's run.
+        if election is None and plan.election not in ELECTIONS:
+            election = plugins_with(()).load("election", plan.election)
+        if multicast is None and plan.multicast not in MULTICASTS:
+            multicast = plugins_with(()).load("multicast", plan.multicast)
         if election or multicast:  # The given plugin must stay in use on every server.
             plan = evolve(plan, switching=False, mixed=False)
         self.plan = plan
