@@ -60,6 +60,7 @@ def stocked(protocol=5, **limits):
         (receive(3, reference="R"), "received"),
         (receive(3, reference="R", reason="returned"), "returned"),
         (sell(3, reference="R"), "sold"),
+        (sell(3, reference="R", reason="damaged"), "adjusted"),
         (count(3, reference="R"), "counted"),
         (calls.adjust({"MUG": -3}, reason="damaged", reference="R"), "adjusted"),
         (
@@ -101,6 +102,14 @@ def test_breakdown_of_partly_undone_refund():
     undo, breakdown = booked(history, reverse(refund, 2))
     assert breakdown == {"returned": -2, "not_restocked": 2}
     assert booked(history, reverse(undo))[1] == {"returned": 2, "not_restocked": -2}
+
+
+def test_shipped_loss_is_undone_after_the_sale_of_its_command():
+    history = stocked()
+    both, breakdown = booked(history, sell(2, reason="damaged"), sell(3))
+    assert breakdown == {"adjusted": -2, "sold": -3}
+    assert booked(history, reverse(both, 1))[1] == {"returned": 1}
+    assert booked(history, reverse(both, reason="correction"))[1] == {"sold": 2, "adjusted": 2}
 
 
 def test_breakdown_of_undone_exchange():
@@ -221,6 +230,7 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
             sell(units + 2, reference=reference),
             receive(units, reference=reference),
             calls.adjust({"MUG": units}, reason="found"),
+            sell(units, reason="damaged"),
             reverse(seq),
             reverse(seq, units),
             reverse(seq, units, restock=False),

@@ -17,6 +17,7 @@ from test_stock_at_a_date import Shop
 from distinv import InvalidRequest, Rejected, Unavailable, calls
 from distinv.api import paging
 from distinv.inventory.protocol.queries import LedgerQuery
+from distinv.inventory.state.ledger_facts import LedgerFacts
 
 MOVEMENTS = ("received", "sold", "returned", "transferred", "adjusted", "count_difference")
 TICK = timedelta(microseconds=1)
@@ -220,6 +221,51 @@ def test_deleted_item_and_location_keep_their_row(shop, report):
         assert rows == [{**labels, "received": 1.5, "sold": 1.5}]
 
 
+@pytest.mark.parametrize("deletion", [calls.delete_item("A"), calls.delete_location("north")])
+def test_deleted_level_without_stock_keeps_its_unit(shop, report, deletion):
+    shop.put_item("A", unit="kg", scale=1)
+    shop.receive({"A": 15}, location="north")
+    refund = shop.reverse(shop.purchase({"A": 15}, location="north"), restock=False)
+    shop.execute([deletion])
+    rows = report(since=refund.seq, until=refund.seq)
+    assert rows == [{"sku": "A", "unit": "kg", "returned": 1.5, "adjusted": -1.5}]
+
+
+@pytest.mark.parametrize("shop", [2], indirect=True)
+def test_unit_that_was_not_kept_is_not_guessed(shop, report):
+    shop.put_item("A", unit="kg", scale=1)
+    shop.receive({"A": 15})
+    sale = shop.purchase({"A": 15})
+    shop.delete_item("A")
+    shop.use_protocol(5)
+    shop.receive({"B": 1})
+    with pytest.raises(InvalidRequest, match="cannot tell which unit 'A' had"):
+        report(since=sale.seq, until=sale.seq)
+    assert report(until=sale.seq)[0]["sold"] == 1.5
+
+
+def test_period_can_start_and_end_on_either_side_of_a_restore(shop, report):
+    shop.receive({"A": 5})
+    between = shop.wait(10)
+    shop.machine.skip_numbers(shop.now.now_us)
+    before = [{"sku": "A", "received": 5, "closing": 5}]
+    assert report() == report(until=between) == before
+    shop.wait(10)
+    sale = shop.purchase({"A": 3})
+    assert report(until=between) == before
+    after = [{"sku": "A", "opening": 5, "sold": 3, "closing": 2}]
+    assert report(since=between) == report(since=sale.seq) == after
+    assert report() == [{"sku": "A", "received": 5, "sold": 3, "closing": 2}]
+
+
+def test_undone_exchange_leaves_only_the_first_sale(shop, report):
+    shop.receive({"A": 5})
+    sale = shop.purchase({"A": 3})
+    shop.execute([calls.reverse(sale.seq, {"A": 2}), calls.purchase({"A": 1})])
+    shop.reverse(shop.seq)
+    assert report() == [{"sku": "A", "received": 5, "sold": 3, "closing": 2}]
+
+
 def test_spreadsheet_gets_text_as_text_and_negative_numbers_as_numbers(shop, tmp_path):
     shop.put_item("007", name="=1+1", unit="kg", scale=2)
     shop.receive({"007": 300})
@@ -300,8 +346,44 @@ def test_archived_history_is_rejected_where_it_is_needed(shop, report):
             report(since=since)
     rows = report(since=back.at, until=back.seq)
     assert rows == [{"sku": "A", "opening": 6, "returned": 1, "closing": 7}]
-    with pytest.raises(InvalidRequest, match="cannot tell what the entry of 'A' at seq 5"):
-        report(since=back.seq)
+    (row,) = report(since=back.seq)
+    assert row == {**rows[0], "unknown": 3, "closing": 10, "unknown_entries": 1}
+
+
+def test_refund_of_an_archived_sale_is_shown_although_it_moved_nothing(shop, report):
+    shop.put_item("A", scale=1)
+    shop.receive({"A": 15})
+    sale = shop.purchase({"A": 15})
+    refund = shop.reverse(sale, restock=False)
+    shop.put_item("A", scale=3)
+    list(shop.archive(sale.seq))
+    assert report(since=refund.seq) == [{"sku": "A", "unknown_entries": 1}]
+
+
+def test_correction_is_rejected_if_the_server_sends_no_facts(shop, report, monkeypatch):
+    shop.reverse(shop.receive({"A": 1}))
+    monkeypatch.setattr(LedgerFacts, "of", lambda *_: None)
+    with pytest.raises(InvalidRequest, match="cannot tell what the entry of 'A' at seq 3"):
+        report()
+
+
+@pytest.mark.parametrize("answered", range(1, 8))
+def test_archiving_during_the_report_leaves_no_file(shop, report, tmp_path, monkeypatch, answered):
+    monkeypatch.setattr(paging, "PAGE_ROWS", 2)
+    for _ in range(12):
+        last = shop.receive({"A": 1})
+
+    def then_archive(query, prepared):
+        answer = query(prepared)
+        if shop.requests == answered:
+            list(shop.archive(last.seq - 1))
+        return answer
+
+    intercept(shop, "query", then_archive)
+    shop.requests = 0
+    with pytest.raises((InvalidRequest, Unavailable), match="archived"):
+        report()
+    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(

@@ -120,6 +120,8 @@ def test_blocking_partitioned_client_watches_exports_and_imports(
     assert len(shop.partitions) == len(shop.split(ORDER)) == 3
     assert shop.export(tmp_path / "items.csv", what="items").rows == 3
     assert shop.import_file(tmp_path / "items.csv", kind="items").applied == 3
+    shop.receive(dict.fromkeys(ORDER, 1))
+    assert shop.export(tmp_path / "report.csv", what="report").rows == 3
 
 
 def test_blocking_client_recognizes_the_orders_that_it_has_imported(

@@ -25,18 +25,25 @@ class Column(IntEnum):
     TRANSFERRED = 4
     ADJUSTED = 5
     COUNT_DIFFERENCE = 6
-    CLOSING = 7
+    UNKNOWN = 7
+    """The change of stock by reversals whose originals are archived or lost."""
+    CLOSING = 8
+    UNKNOWN_ENTRIES = 9
+    """The number of those reversals, which shows them even if they changed no stock."""
 
 
 _COLUMN_COUNT = len(Column)
 
 
+class Figure(NamedTuple):
+    quantity: int
+    scale: int
+
+
 class ReportRow(NamedTuple):
     labels: tuple[str, ...]
     """The SKU, the name, the location if the report has that column, and the unit."""
-    quantities: list[int]
-    """A figure for each `Column`. Sales are positive."""
-    scale: int
+    figures: list[Figure]
 
 
 class _Measure(NamedTuple):
@@ -44,8 +51,17 @@ class _Measure(NamedTuple):
     scale: int
 
 
-_UNKNOWN = _Measure("?", 0)
-"""Stands in if a deleted item never had stock in the period, so that no query has its unit."""
+def _stock(sums: list[int]) -> int:
+    """Return the opening stock plus the movements."""
+    return sum(sums[: Column.CLOSING])
+
+
+def _figure(column: Column, total: int, scale: int) -> Figure:
+    if column == Column.UNKNOWN_ENTRIES:
+        return Figure(total, 0)
+    if column == Column.SOLD:
+        return Figure(-total, scale)  # Sales are shown as positive.
+    return Figure(total, scale)
 
 
 @define
@@ -57,19 +73,12 @@ class Account:
     """The measure that a command in the period has set, or None while the first one applies."""
     _sums: dict[tuple[str, _Measure | None], list[int]] = Factory(dict)
     """The change of stock in each `Column`, by location and `_current`."""
-    sample_seq: int = 0
-    """A seq at which the item had its first measure, and probably stock."""
 
     def add(self, location: str, column: Column, quantity: int) -> None:
         key = location, self._current
         if key not in self._sums:
             self._sums[key] = [0] * _COLUMN_COUNT
         self._sums[key][column] += quantity
-
-    def note_movement(self, seq: int, on_hand: int) -> None:
-        """Choose the `sample_seq`. A deleted item is listed only at a seq at which it had stock."""
-        if self._current is None and (on_hand or not self.sample_seq):
-            self.sample_seq = seq
 
     def describe(self, item: ItemRow) -> None:
         """Record the item as it is at this point of the period."""
@@ -80,47 +89,55 @@ class Account:
     def describe_start(self, item: ItemRow) -> None:
         """Record the item as it was at the start of the period."""
         self._name = self._name or item.name
-        self._first = _Measure(item.unit, item.scale)
+        if item.unit:  # Protocols 1 and 2 did not keep the unit of a deleted item.
+            self._first = _Measure(item.unit, item.scale)
 
-    def redefine(self, item: ItemRow, seq: int) -> None:
-        """Record that the command at `seq` creates or changes the item."""
-        if self._current is None and any(map(sum, self._sums.values())):
-            self.describe_start(item)  # The item has stock, so its measure stays the same.
-        if self.sample_seq == seq:
-            self.sample_seq = seq - 1
+    def redefine(self, item: ItemRow) -> None:
+        """Record that a command in the period creates or changes the item."""
+        has_stock = any(map(_stock, self._sums.values()))
+        if self._current is None and has_stock:
+            self.describe_start(item)  # An item with stock keeps its measure.
         self._name = item.name
         self._current = _Measure(item.unit, item.scale)
 
     def lacks_unit(self) -> bool:
         return self._first is None and any(measure is None for _, measure in self._sums)
 
+    def has_unknown_entries(self) -> bool:
+        return any(sums[Column.UNKNOWN_ENTRIES] for sums in self._sums.values())
+
     def adds_up(self) -> bool:
         """Return whether the other columns explain the closing stock in each location and unit."""
         for sums in self._merged(by_location=True).values():
-            if sum(sums[: Column.CLOSING]) != sums[Column.CLOSING]:
+            if _stock(sums) != sums[Column.CLOSING]:
                 return False
         return True
 
-    def rows(self, sku: str, *, by_location: bool) -> Iterator[ReportRow]:
+    def rows(self, sku: str, columns: list[Column], *, by_location: bool) -> Iterator[ReportRow]:
         for (location, measure), sums in sorted(self._merged(by_location=by_location).items()):
             if any(sums):
-                sums[Column.SOLD] = -sums[Column.SOLD]
+                figures = [_figure(column, sums[column], measure.scale) for column in columns]
                 place = [location] if by_location else []
-                yield ReportRow((sku, self._name, *place, measure.unit), sums, measure.scale)
+                yield ReportRow((sku, self._name, *place, measure.unit), figures)
 
     def _merged(self, *, by_location: bool) -> dict[tuple[str, _Measure], list[int]]:
         """Add up the sums of each unit in its finest scale. Different units cannot be added."""
-        first = self._first or _UNKNOWN
         finest: dict[str, int] = {}
         for _, measure in self._sums:
-            unit, scale = measure or first
+            unit, scale = self._resolved(measure)
             finest[unit] = max(scale, finest.get(unit, 0))
         merged: dict[tuple[str, _Measure], list[int]] = {}
         for (location, measure), sums in self._sums.items():
-            unit, scale = measure or first
+            unit, scale = self._resolved(measure)
             factor = 10 ** (finest[unit] - scale)
             key = location if by_location else "", _Measure(unit, finest[unit])
             totals = merged.setdefault(key, [0] * _COLUMN_COUNT)
-            for column, quantity in enumerate(sums):
-                totals[column] += quantity * factor
+            for column in range(Column.UNKNOWN_ENTRIES):
+                totals[column] += sums[column] * factor
+            totals[Column.UNKNOWN_ENTRIES] += sums[Column.UNKNOWN_ENTRIES]
         return merged
+
+    def _resolved(self, measure: _Measure | None) -> _Measure:
+        resolved = measure or self._first
+        assert resolved is not None  # The report has checked `lacks_unit`.
+        return resolved

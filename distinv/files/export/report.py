@@ -69,7 +69,7 @@ class StockReport:
         await reader.read_stock(opening_seq, Column.OPENING)
         await reader.read_movements(opening_seq, closing_seq)
         await reader.read_stock(closing_seq, Column.CLOSING)
-        await reader.finish()
+        await reader.finish(opening_seq)
         self._accounts += reader.accounts.items()
         return closing_seq
 
@@ -85,14 +85,23 @@ class StockReport:
         # A period in the future is empty, even if commands arrive between the two queries.
         return min(opening_seq, closing_seq), closing_seq
 
+    def _columns(self) -> list[Column]:
+        columns = list(Column)
+        if not any(account.has_unknown_entries() for _, account in self._accounts):
+            columns.remove(Column.UNKNOWN)
+            columns.remove(Column.UNKNOWN_ENTRIES)
+        return columns
+
     def headings(self) -> list[str]:
         location = ["location"] if self._by_location else []
-        return ["sku", "name", *location, "unit", *[column.name.lower() for column in Column]]
+        figures = [column.name.lower() for column in self._columns()]
+        return ["sku", "name", *location, "unit", *figures]
 
     def rows(self) -> Iterator[ReportRow]:
         """Yield the rows that have any figure other than 0, sorted by SKU."""
+        columns = self._columns()
         for sku, account in sorted(self._accounts, key=lambda pair: pair[0]):
-            yield from account.rows(sku, by_location=self._by_location)
+            yield from account.rows(sku, columns, by_location=self._by_location)
 
 
 async def _seq_at(backend: Backend, moment: Moment) -> int:
@@ -127,9 +136,8 @@ def _history_changed() -> Unavailable:
 def _cause_unknown(entry: LedgerEntry) -> InvalidRequest:
     return InvalidRequest(
         Message(
-            "cannot tell what the entry of {sku!r} at seq {seq} ({time}) undoes, because the "
-            "original was archived or lost, or the servers are older than release 0.5; choose a "
-            "period without this entry, or upgrade the servers",
+            "cannot tell what the entry of {sku!r} at seq {seq} ({time}) undoes; upgrade the "
+            "servers to this client's release, or choose a period without this entry",
             sku=entry.sku,
             seq=entry.seq,
             time=format_short_time(entry.at),
@@ -176,7 +184,7 @@ class _Reader:
             if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
                 self.accounts[effect.item.sku].describe(effect.item)
             elif effect.item is not None:
-                self.accounts[effect.item.sku].redefine(effect.item, row.seq)
+                self.accounts[effect.item.sku].redefine(effect.item)
             if effect.kind in NON_MOVING_KINDS:
                 continue
             for line in effect.lines:
@@ -188,16 +196,19 @@ class _Reader:
     def _add_entry(self, entry: LedgerEntry) -> None:
         account = self.accounts[entry.sku]
         for cause, delta in entry.breakdown.items():
-            if cause not in _COLUMN_OF_CAUSE:
+            if cause in _COLUMN_OF_CAUSE:
+                account.add(entry.location, _COLUMN_OF_CAUSE[cause], delta)
+            elif entry.reverses is None:  # A newer server could explain this entry.
                 raise _cause_unknown(entry)
-            account.add(entry.location, _COLUMN_OF_CAUSE[cause], delta)
-            account.note_movement(entry.seq, entry.on_hand_after)
+            else:
+                account.add(entry.location, Column.UNKNOWN, delta)
+                account.add(entry.location, Column.UNKNOWN_ENTRIES, 1)
 
-    async def finish(self) -> None:
+    async def finish(self, opening_seq: int) -> None:
         """Look up the units that are still unknown, and check that every level adds up."""
         for sku, account in self.accounts.items():
             if account.lacks_unit():
-                await self._find_unit(sku, account)
+                await self._find_unit(sku, opening_seq)
             if not account.adds_up():
                 raise Unavailable(
                     Message(
@@ -207,16 +218,21 @@ class _Reader:
                     )
                 )
 
-    async def _find_unit(self, sku: str, account: Account) -> None:
-        """Read the unit of an item that neither listing had. A SKU is the first with its prefix."""
-        moment = Moment(account.sample_seq, is_time=False)
-        page = PastLevels(0, (), None, ())
-        while not page.items:
-            listing = LevelListQuery(sku, None, None, page.next, 1)
-            query = PastLevelListQuery(listing, moment, page.pins, with_items=True)
-            page = await _past_levels(self._backend, query)
-            if page.next is None:
-                break
+    async def _find_unit(self, sku: str, opening_seq: int) -> None:
+        """Read the first unit of an item that the opening stock did not list."""
+        account = self.accounts[sku]
+        listing = LevelListQuery(sku, None, None, None, 1)
+        query = PastLevelListQuery(listing, Moment(opening_seq, is_time=False), with_items=True)
+        page = await _past_levels(self._backend, query)
         for item in page.items:
             if item.sku == sku:
                 account.describe_start(item)
+        if account.lacks_unit():
+            raise InvalidRequest(
+                Message(
+                    "cannot tell which unit {sku!r} had at the start of the period; upgrade any "
+                    "servers older than release 0.5, or start the period before the item was "
+                    "created",
+                    sku=sku,
+                )
+            )

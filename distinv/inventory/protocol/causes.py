@@ -26,6 +26,8 @@ _BY_KIND = {history.KIND_NAMES[kind]: SOLD for kind in history.SALE_KINDS} | {
     history.KIND_NAMES[Kind.ALREADY_COUNTED]: COUNTED,
     history.KIND_NAMES[Kind.REVERSE]: UNKNOWN,
 }
+_LOSSES = frozenset(["damaged", "expired", "shrinkage", "own use"])
+"""The reasons with which the page writes goods off. Goods that are shipped so were not sold."""
 
 
 def cause_of(kind: str, reason: str) -> str:
@@ -34,7 +36,10 @@ def cause_of(kind: str, reason: str) -> str:
         return RETURNED
     if kind == "set_on_hand" and reason == history.COUNT:
         return COUNTED
-    return _BY_KIND.get(kind, ADJUSTED)
+    cause = _BY_KIND.get(kind, ADJUSTED)
+    if cause == SOLD and reason in _LOSSES:
+        return ADJUSTED
+    return cause
 
 
 def evident_breakdown(kind: str, reason: str, delta: int) -> Breakdown:

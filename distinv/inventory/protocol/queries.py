@@ -587,7 +587,10 @@ class PastLevels(ArrayStruct, frozen=True, tag=14):
     pins: tuple[Pin, ...]
     """The position that was read. A page that is merged from partitions has one pin for each."""
     items: tuple[ItemRow, ...] = ()
-    """If requested, the name of each listed item, and its unit and scale at that position."""
+    """If requested, the name of each listed item, and its unit and scale at that position.
+
+    Since release 0.5, an item whose SKU is the prefix is included even if it is not listed.
+    """
 
 
 class LatestCountRow(ArrayStruct, frozen=True):

@@ -31,6 +31,8 @@ class _Original(msgspec.Struct, gc=False):
     """The movements of a reversed command at one level."""
 
     shipped: int
+    written_off: int = 0
+    """Units of `shipped` that were losses. They are undone after those that were sold."""
     references: set[str] = set()
     rest: Breakdown = {}
     not_restocked: int = 0
@@ -121,13 +123,16 @@ class Tracer:
     def _breakdown(self, step: Step, outline: Outline, delta: int, depth: int) -> Breakdown:
         original = self._original(outline.seq, depth)
         before, after = self._reversed(step, original.shipped, is_major=original.is_sale_major)
-        sold = after - before
-        if sold and not delta and (step.is_marked_return or not original.rest):
-            return {causes.RETURNED: sold, causes.NOT_RESTOCKED: -sold}
+        shipped = after - before
+        if shipped and not delta and (step.is_marked_return or not original.rest):
+            return {causes.RETURNED: shipped, causes.NOT_RESTOCKED: -shipped}
         cause = _cause_for_sale(step, outline)
+        all_sold = original.shipped - original.written_off
+        written_off = max(0, after - max(before, all_sold))
         if original.shipped and not original.rest:
-            return combined({cause: delta})
-        return combined({cause: sold}, self._undone_rest(step, original, delta - sold))
+            return combined({cause: delta - written_off, causes.ADJUSTED: written_off})
+        of_shipped = {cause: shipped - written_off, causes.ADJUSTED: written_off}
+        return combined(of_shipped, self._undone_rest(step, original, delta - shipped))
 
     def _undone_rest(self, step: Step, original: _Original, delta: int) -> Breakdown:
         """Return the breakdown of the part of a reversal that does not concern shipped goods."""
@@ -161,6 +166,8 @@ class Tracer:
         for step, delta in lines.deltas.get(self._level, ()):
             if step.kind in SALE_KINDS and original.shipped:
                 original.references.add(step.reference)
+                if causes.cause_of(KIND_NAMES[step.kind], step.reason) != causes.SOLD:
+                    original.written_off -= delta
             elif step.kind != Kind.ALREADY_COUNTED:
                 traced = self.trace(step, delta, depth + 1)
                 original.rest = combined(original.rest, traced.breakdown)

@@ -123,7 +123,7 @@ class Past:
         if listing.location is not None and not query.pins:
             self._check_location(listing.location)
         listed: list[LevelRow] = []
-        items: dict[str, ItemRow] = {}
+        items = self._named_item(query)
         done, room_bytes = listing.after or ("", ""), self._limits.page_bytes
         for scanned, row in enumerate(rows):
             if scanned and (len(listed) == listing.limit or room_bytes <= 0 or self._is_spent()):
@@ -179,6 +179,14 @@ class Past:
         self._coverage.rows += _LOOKUP_COST
         tables = self._tables
         return None not in (tables.find_location(level.location), tables.find_item(level.sku))
+
+    def _named_item(self, query: PastLevelListQuery) -> dict[str, ItemRow]:
+        """Return the item whose SKU is the prefix. A report needs its unit, even without stock."""
+        sku = query.listing.prefix
+        if not query.with_items or not sku:
+            return {}
+        item = self._item(sku)
+        return {sku: item} if item.unit else {}
 
     def _item(self, sku: str) -> ItemRow:
         """Return the item's latest name, with the unit and scale that it had at the position."""

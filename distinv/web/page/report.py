@@ -39,7 +39,9 @@ async def table(visit: Visit) -> Table:
         "transferred": _("Transferred"),
         "adjusted": _("Adjusted"),
         "count_difference": _("Count difference"),
+        "unknown": _("Undone, original archived"),
         "closing": _("Closing stock"),
+        "unknown_entries": _("Entries with an archived original"),
     }
     headings = [labels[column] for column in report.headings()]
     return Table("report", headings, cooperatively(_rows(report)))
@@ -47,5 +49,5 @@ async def table(visit: Visit) -> Table:
 
 def _rows(report: StockReport) -> Iterator[Row]:
     for row in report.rows():
-        item = Item("", scale=row.scale)
-        yield *row.labels, *map(item.from_units, row.quantities)
+        cells = [Item("", scale=scale).from_units(quantity) for quantity, scale in row.figures]
+        yield *row.labels, *cells
