@@ -6,6 +6,7 @@
 
 The servers find each other without configuration. To use several machines, create a key with
 `distinv keygen` and set DISTINV_KEY to its path. Add `--election ring` to swap the election.
+To watch an election, end the leader with `kill -9`; after Ctrl-C, it picks its own successor.
 """
 
 import argparse
@@ -40,9 +41,11 @@ if __name__ == "__main__":
     parser.add_argument("data_dir", help="directory for this server's data")
     parser.add_argument("--expect", type=int, default=3, help="servers in a new cluster")
     parser.add_argument("--election", default="bully", help="bully, ring or an installed plugin")
+    parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    logging.getLogger("distinv").setLevel(logging.DEBUG)  # Shows the messages of each election.
     try:
-        anyio.run(main, options.data_dir, options.expect, options.election)
+        anyio.run(main, options.data_dir, options.expect, options.election, backend=options.backend)
     except* DistinvError as errors:
         sys.exit(str(errors.exceptions[0]))

@@ -36,7 +36,7 @@ class ElectionAdapter:
 
     def __init__(self, label: str, election: Election, self_id: NodeId, timing: Timing) -> None:
         self.label = label
-        self._election = election
+        self.election = election
         self._self_id = self_id
         self._gap_us = timing.heartbeat_us
         self.members: tuple[NodeId, ...] = ()
@@ -60,7 +60,7 @@ class ElectionAdapter:
 
     def replace(self, label: str, election: Election, now: int) -> None:
         """Continue with another plugin, and tell it who the voters are."""
-        self.label, self._election, self.failure = label, election, ""
+        self.label, self.election, self.failure = label, election, ""
         self.on_members(self.members, now)
 
     def take_effects(self) -> list[Effect]:
@@ -74,7 +74,7 @@ class ElectionAdapter:
             return None
 
     def _due(self) -> int | None:
-        due = self._election.deadline()
+        due = self.election.deadline()
         if due is None:
             return None
         if not isinstance(due, int):
@@ -85,18 +85,18 @@ class ElectionAdapter:
         if leader is not None:
             # Lift the rate limit: nominations made while the leader was reachable had no effect.
             self._next_nomination = now
-        self._call(lambda: self._election.on_suspect(leader, now), now)
+        self._call(lambda: self.election.on_suspect(leader, now), now)
 
     def on_message(self, source: NodeId, message: ElectionMessage, now: int) -> None:
         if message.label == self.label and source in self.members:
-            self._call(lambda: self._election.on_message(source, message.body, now), now)
+            self._call(lambda: self.election.on_message(source, message.body, now), now)
 
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> None:
-        self._call(lambda: self._election.on_leader(leader, ballot, now), now)
+        self._call(lambda: self.election.on_leader(leader, ballot, now), now)
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> None:
         self.members = tuple(voters)
-        self._call(lambda: self._election.on_members(self.members, now), now)
+        self._call(lambda: self.election.on_members(self.members, now), now)
 
     def on_deadline(self, now: int) -> None:
         try:
@@ -106,7 +106,7 @@ class ElectionAdapter:
             return
         if due is not None and due <= now:
             self._not_before = now + self._gap_us // _CALLS_PER_GAP
-            self._call(lambda: self._election.on_deadline(now), now)
+            self._call(lambda: self.election.on_deadline(now), now)
 
     def _call(self, call: Callable[[], Iterable[ElectionAction]], now: int) -> None:
         self.was_called = True

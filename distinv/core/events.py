@@ -367,6 +367,8 @@ class LogMessage(_Value, frozen=True):
     text: str
     error: Exception | None = None
     """The exception, if the message reports a bug. Its traceback is logged."""
+    election_ns: int | None = None
+    """For a step of a traced election, its time according to `time.perf_counter_ns`."""
 
 
 class LogRequest(_Value, frozen=True):

@@ -37,7 +37,7 @@ any       a leader is elected, or no longer a voter             IDLE
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import Annotated, TypeAlias
 
@@ -70,6 +70,7 @@ class Coordinator(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 BullyMessage: TypeAlias = ElectionCall | Answer | Coordinator
 
+_NAMES = {ElectionCall: "ELECTION", Answer: "ANSWER", Coordinator: "COORDINATOR"}
 _BODY_BYTES_MAX = 32
 _encode = msgspec.msgpack.Encoder().encode
 _decoder: msgspec.msgpack.Decoder[BullyMessage] = msgspec.msgpack.Decoder(BullyMessage)
@@ -192,6 +193,10 @@ class Bully:
         elif source != self.self_id:
             self._on_coordinator(source, now)
         return ()
+
+    def describe_message(self, body: bytes, name_of: Callable[[NodeId], str]) -> str:
+        """Return a message's name for the debug log."""
+        return _NAMES[type(decode_untrusted(body))]
 
     def _on_call(self, source: NodeId, call: ElectionCall, now: int) -> list[ElectionAction]:
         if source >= self.self_id:

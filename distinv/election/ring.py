@@ -36,7 +36,7 @@ any            a leader is elected, or no longer a voter        IDLE
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import Annotated, TypeAlias
 
@@ -233,6 +233,14 @@ class Ring:
         actions = self._on_forwarded(message, now)
         ack = _encode(Ack(message.serial, self._number))
         return [SendElection(source, ack), *actions]
+
+    def describe_message(self, body: bytes, name_of: Callable[[NodeId], str]) -> str:
+        """Return a message's name for the debug log."""
+        message = decode_untrusted(body)
+        if isinstance(message, Ack):
+            return "ACK"
+        kind = "ELECTION" if isinstance(message, Token) else "ELECTED"
+        return f"{kind}({name_of(NodeId(message.candidate))})"
 
     def _on_ack(self, source: NodeId, ack: Ack, now: int) -> None:
         hop = self._hop

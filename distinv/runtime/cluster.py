@@ -9,7 +9,9 @@
 
 from __future__ import annotations
 
+import logging
 import os
+import time
 from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from datetime import timedelta
@@ -39,7 +41,7 @@ from distinv.errors import (
 from distinv.multicast.api import MulticastFactory
 from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import Driver
-from distinv.runtime.observers import ObserverGroup
+from distinv.runtime.observers import LOGGER, ObserverGroup
 from distinv.runtime.resources import Plan
 from distinv.runtime.startup import open_server
 from distinv.server.context import Settings
@@ -152,6 +154,7 @@ class Cluster:
                 multicast_label=registry.name_of("multicast", multicast),
                 elections=registry.switchable("election"),
                 multicasts=registry.switchable("multicast"),
+                trace_clock_ns=time.perf_counter_ns if LOGGER.isEnabledFor(logging.DEBUG) else None,
             ),
             config=self._config,
             data_dir=Path(data_dir),

@@ -189,7 +189,8 @@ class ObserverGroup:
         for event in events:
             if isinstance(event, LogMessage):
                 level, name = _LEVELS[event.level], self._server_name
-                LOGGER.log(level, "%s: %s", name, event.text, exc_info=event.error)
+                extra = None if event.election_ns is None else {"election_ns": event.election_ns}
+                LOGGER.log(level, "%s: %s", name, event.text, exc_info=event.error, extra=extra)
         for name, observer in tuple(self._observers):
             try:
                 observer.on_events(events)

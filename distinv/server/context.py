@@ -50,6 +50,8 @@ class Settings:
     """The registered multicasts by name."""
     plugin_failures: Callable[[], list[str]] = list
     """Returns a message for each failure of a plugin that runs outside the engine."""
+    trace_clock_ns: Callable[[], int] | None = None
+    """The clock for `election_trace.py`, or None if elections are not traced."""
 
 
 def plugin_random(random: Random) -> Random:

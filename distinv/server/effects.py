@@ -8,6 +8,7 @@ from typing import Any
 from attrs import define, field
 
 from distinv.core import events
+from distinv.core.node import Node
 from distinv.entry import ClusterId, NodeId
 from distinv.errors import CorruptLog
 from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
@@ -16,6 +17,7 @@ from distinv.server.admin.switch_requests import SwitchRequests
 from distinv.server.applier import Applier
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Context
+from distinv.server.election_trace import ElectionTrace
 from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.peers.announcer import Announcer
@@ -43,7 +45,7 @@ class Effects:
     def handlers(self) -> dict[type, Callable[[Any, int], None]]:
         """Return the handler for each effect type except `Write`, which `end_turn` handles."""
         context, reads = self.context, self.client_handler.reads
-        return {
+        handlers: dict[type, Callable[[Any, int], None]] = {
             events.Send: lambda effect, now: context.send(effect.to, effect.message, now),
             events.MulticastMessage: self._multicast,
             events.SendEntries: self._send_entries,
@@ -64,6 +66,10 @@ class Effects:
                 lambda effect, now: self.log_requests.append(effect),
             ),
         }
+        clock_ns = context.settings.trace_clock_ns
+        if clock_ns is not None and isinstance(context.node, Node):
+            return ElectionTrace(context.node, context.lines, handlers, clock_ns).handlers()
+        return handlers
 
     def _multicast(self, effect: events.MulticastMessage, now: int) -> None:
         peers, message = effect.peers, effect.message

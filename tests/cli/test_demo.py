@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -12,6 +14,8 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
+
+from distinv.cli.trials.demo_election import merge_logs
 
 if TYPE_CHECKING:
     from command_line import CommandLine
@@ -67,13 +71,31 @@ def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) ->
             with httpx.Client(trust_env=False, timeout=30) as browser:
                 assert "Metal lantern" in browser.get(url).text
                 assert browser.get(url, headers={"Host": "shop.example"}).is_client_error
+            status = shlex.split(printed(r"  (.* distinv status .*)"))
+            print("s", file=demo.stdin, flush=True)
+            assert printed(r"switched to the (\S+)|the switch") == "ring"
+            assert re.search(r"\bring\b", subprocess.check_output(status, text=True))
             print(file=demo.stdin, flush=True)
-            assert printed(r"killed (\S+)") != printed(r"(\S+) has taken over|there is no leader")
+            killed = printed(r"killed (\S+)")
+            assert printed(r"the (\S+) election|there is no leader") == "ring"
+            assert printed(r" +[\d.]+ ms  \S+ (sends)|\S+ has taken over")
+            assert killed != printed(r"(\S+) has taken over|there is no leader")
             demo.send_signal(signal.SIGINT)
             assert "Traceback" not in demo.communicate(timeout=60)[0]
         finally:
             demo.kill()
     assert (demo.returncode, list(tmp_path.iterdir())) == (0, [])
+
+
+def test_logs_are_merged_from_the_kill_to_the_result() -> None:
+    def line(at_ms: int, message: str, level: str = "debug") -> str:
+        return json.dumps({"election_ns": at_ms * 10**6, "level": level, "message": message}) + "\n"
+
+    winner = line(1, "earlier") + line(11, "asks") + line(13, "elected", "info") + '{"time": '
+    voter = '7\n{"message": "unrelated"}\n' + line(12, "votes") + line(14, "later")
+    merged = [step.strip() for step in merge_logs([voter, winner], 10 * 10**6)]
+    assert merged == ["1.0 ms  asks", "2.0 ms  votes", "3.0 ms  elected"]
+    assert merge_logs([line(1, "again", "info") * 70], 0)[30] == "  ... 10 more"
 
 
 def test_demo_web_rejects_json(distinv: CommandLine) -> None:

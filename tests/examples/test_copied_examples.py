@@ -66,7 +66,7 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         def start(name: str, *arguments: str) -> subprocess.Popen:
             return stack.enter_context(copied(tmp_path, cluster, name, *arguments))
 
-        node = start("node", "data", "--expect", "1", "--election", "ring")
+        node = start("node", "data", "--expect", "1", "--election", "ring", "--backend", "trio")
         watcher = start("watcher")
         concurrent = start("async_till", "a", "b", "c", "--mugs", "40")
         blocking = start("blocking_till", "d", "--plates", "101")

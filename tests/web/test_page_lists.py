@@ -115,6 +115,13 @@ async def test_server_with_a_damaged_store_is_shown(shop):
     assert (await shop.text("/")).count("Data needs repair") == 1
 
 
+async def test_server_list_names_the_election_in_use(shop, monkeypatch):
+    monkeypatch.setattr("distinv.web.page.overview._STATUS_TIMEOUT_S", 30)
+    assert "Leader election: bully" in await shop.text("/?servers=1")
+    await shop.client.switch(election="ring")
+    assert "Wahlverfahren: ring" in await shop.text("/?servers=1&lang=de")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_servers_take_one_line_until_one_fails(shop):

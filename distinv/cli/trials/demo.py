@@ -31,6 +31,7 @@ from distinv.cli.options import (
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.serving.web import require_web
+from distinv.cli.trials.demo_election import read_election
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, LogUnavailable
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def add_to(commands: Commands) -> None:
         "--web",
         action="store_true",
         help="instead of placing --orders, run a sample shop and serve its live page on this "
-        "machine until Ctrl-C; Enter kills the leader",
+        "machine until Ctrl-C; Enter kills the leader, and s then Enter switches the election",
     )
     parser.add_argument("--servers", metavar="N", type=count, default=3, help="number of servers")
     parser.add_argument("--orders", metavar="N", type=count, default=2_000, help="number of orders")
@@ -135,6 +136,8 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
         loss=options.loss,
         seed=options.seed,
         transport=options.transport,
+        log_level="debug",  # For `read_election`.
+        arguments=("--log-format", "json"),
     )
     async with AsyncExitStack() as stack:
         service = None
@@ -155,7 +158,7 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
         workload = Workload(servers, Random(options.seed), options.orders, options.timeout)
         await workload.open()
         say(f"placing {options.orders} orders from {workload.callers} concurrent callers")
-        await workload.sell(Killer(servers, say, service))
+        await workload.sell(Killer(servers, options.election, say, service))
         say("all orders are processed; waiting for every server to catch up")
         statuses = await servers.wait_converged()
         problems = await workload.verify(statuses)
@@ -214,10 +217,12 @@ class Killer:
     def __init__(
         self,
         servers: ServerProcesses,
+        election: str,
         say: Callable[[str], None],
         service: LogService | None = None,
     ) -> None:
         self._servers = servers
+        self._election = election
         self._service = service
         self._say = say
 
@@ -234,11 +239,14 @@ class Killer:
                 next((s.name for s in till.servers if s.home), leader.name), done
             )
             return
+        killed_ns = time.perf_counter_ns()
         await leader.kill()
         done.set()
         self._say(f"halfway: killed the leader, {leader.name}, with SIGKILL")
         if len(self._servers.servers) >= 3:
             successor = await self._servers.leader()
+            for line in await read_election(self._servers, self._election, killed_ns):
+                self._say(line)
             self._say(f"{successor.name} has taken over as leader; restarting {leader.name}")
         await leader.start()
 

@@ -6,9 +6,11 @@ import os
 import select
 import shlex
 import signal
+import subprocess
 import sys
+import time
 from contextlib import suppress
-from itertools import count
+from itertools import count, groupby
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -17,6 +19,7 @@ import anyio
 from distinv.cli.options import background_tasks
 from distinv.cli.output import say
 from distinv.cli.serving.web import http_server, listen
+from distinv.cli.trials.demo_election import read_election
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import ConfigError, DistinvError
@@ -64,9 +67,13 @@ async def serve_page(servers: ServerProcesses, random: Random) -> None:
         except ConfigError:
             listening = listen("127.0.0.1:0")
         say("", f"open http://127.0.0.1:{listening.getsockname()[1]}/?servers=1", "")
+        say("these options connect any client command to this cluster, for example:")
+        say(f"  {_command_line('status', *servers.client_arguments)}", "")
         say(f"press Enter to kill {'a server' if servers.log else 'the leader'}, or Ctrl-C to stop")
+        if not servers.log:
+            say("type s and press Enter to switch between the bully and ring elections")
         tasks.start_soon(_trade, servers, random, list(_STOCK))
-        tasks.start_soon(_kill_on_enter, servers)
+        tasks.start_soon(_follow_input, servers)
         await server.serve(sockets=[listening])
 
 
@@ -121,24 +128,58 @@ async def _trade(servers: ServerProcesses, random: Random, skus: list[str]) -> N
             await anyio.sleep(0.5)
 
 
-async def _kill_on_enter(servers: ServerProcesses) -> None:
-    """Kill the leader for each line of input. The demo continues if the input ends."""
-    while await _wait_for_enter():
-        try:
-            leader = await servers.leader(timeout=5)
-            await leader.kill()
-            say(f"killed {leader.name} with SIGKILL; it restarts in {_DOWNTIME_S} s")
-            if not servers.log:
-                say(f"{(await servers.leader(timeout=5)).name} has taken over as leader")
-        except DistinvError:
-            say("there is no leader: sales resume when a majority of the servers is back")
+def _command_line(*arguments: str) -> str:
+    """Return a `distinv` command that also works without activating the virtual environment."""
+    join = subprocess.list2cmdline if os.name == "nt" else shlex.join
+    return join([sys.executable, "-m", "distinv", *arguments])
 
 
-async def _wait_for_enter() -> bool:
-    """Return False at the end of the input. A thread that blocks on it would delay the exit."""
+async def _follow_input(servers: ServerProcesses) -> None:
+    """Switch the election for "s", and kill the leader for any other line, until the input ends."""
+    while typed := await _read_input():
+        # Repeats that piled up count once, so that an impatient user does not lose the quorum.
+        for is_switch, _ in groupby(line.strip().lower() == b"s" for line in typed.splitlines()):
+            if is_switch:
+                await _switch_election(servers)
+            else:
+                await _kill_leader(servers)
+
+
+async def _kill_leader(servers: ServerProcesses) -> None:
+    try:
+        leader = await servers.leader(timeout=5)
+        killed_ns = time.perf_counter_ns()
+        await leader.kill()
+        say(f"killed {leader.name} with SIGKILL; it restarts in {_DOWNTIME_S} s")
+        if not servers.log:
+            successor = await servers.leader(timeout=5)
+            say(*await read_election(servers, await _election_in_use(servers), killed_ns))
+            say(f"{successor.name} has taken over as leader")
+    except DistinvError:
+        say("there is no leader: sales resume when a majority of the servers is back")
+
+
+async def _switch_election(servers: ServerProcesses) -> None:
+    try:
+        election = "ring" if await _election_in_use(servers) == "bully" else "bully"
+        await servers.watcher.switch(election=election, timeout=5)
+    except DistinvError as error:
+        say(f"the switch was not confirmed: {error}")
+        return
+    say(f"switched to the {election} election")
+
+
+async def _election_in_use(servers: ServerProcesses) -> str:
+    """Ask the servers, because the user may have run `distinv switch` in another terminal."""
+    replies = await servers.watcher.status(digest=False, timeout=5)
+    return max(replies, key=lambda reply: reply.applied).election
+
+
+async def _read_input() -> bytes:
+    """Return b"" at the end of the input. A thread that blocks on it would delay the exit."""
     with suppress(OSError):
         while sys.stdin is not None:
             await anyio.sleep(_POLL_S)
             if select.select([sys.stdin], [], [], 0)[0]:
-                return bool(os.read(sys.stdin.fileno(), 1024))
-    return False
+                return os.read(sys.stdin.fileno(), 1024)
+    return b""

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.api.stock_copy import Selection, StockCopy
+from distinv.errors import DistinvError
 from distinv.model import MAIN, Item
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
@@ -19,6 +20,8 @@ _SELECTIONS: dict[str, Selection] = {"all": "all", "low": "reorder", "sold-out":
 _LAG_MAX = 1_000
 """Number of log entries that a server can be behind before the page reports it."""
 _HEALTHY_ROLES = ("leader", "follower", "learner", "relay")
+_STATUS_TIMEOUT_S = 0.25
+"""A status query waits for every server, so one that is down must not delay the page for long."""
 
 
 class Filter(NamedTuple):
@@ -52,9 +55,10 @@ def routes() -> list[PageRoute]:
 
 
 async def _overview(visit: Visit) -> Response:
+    elections = await _elections(visit)
     copy = visit.stock.copy
     chosen = _filter(visit)
-    visit.stop_if_unchanged(copy.position)
+    visit.stop_if_unchanged(copy.position, elections)
     scanned = copy.scanned(chosen.text)
     # A scan into the search field opens its item, unless the text also matches other items.
     if scanned and Filter(chosen.text, "all", "").total(copy) == 1:
@@ -72,7 +76,22 @@ async def _overview(visit: Visit) -> Response:
         rows=[_stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice((change for change in copy.recent() if change.lines), RECENT)),
         servers_are_well=_are_servers_well(visit),
+        elections=elections,
     )
+
+
+async def _elections(visit: Visit) -> list[str]:
+    """Return the names of the elections in use: normally one, and none on a shared log.
+
+    This takes a request to each server, so it is done only for a visitor who opened their list.
+    """
+    if not visit.query.get("servers") or not visit.stock.is_current:
+        return []
+    try:
+        replies = await visit.client.status(digest=False, timeout=_STATUS_TIMEOUT_S)
+    except DistinvError:
+        return []
+    return sorted({reply.election for reply in replies if reply.log is None})
 
 
 def _are_servers_well(visit: Visit) -> bool:

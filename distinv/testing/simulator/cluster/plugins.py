@@ -113,7 +113,7 @@ class ServerPlugins:
         election, multicast = self._server.world.history.switches.chosen_at(index)
         if election:
             adapter = engine.consensus.election_adapter
-            running = adapter.label, adapter._election
+            running = adapter.label, adapter.election
             self._compare(engine, "election", election, running, self._labels[0])
         if multicast:
             self._compare(

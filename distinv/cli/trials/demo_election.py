@@ -1,0 +1,61 @@
+"""The demo's account of an election, merged from the debug logs of its servers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from distinv.testing.processes import ServerProcesses
+
+_LOG_DELAY_S = 0.2
+"""Time for the last lines to reach the files, because a server writes its log from a thread."""
+_STEPS_MAX = 60
+"""Number of steps to print. A longer election is shown without its middle."""
+
+
+class _Step(NamedTuple):
+    at_ns: int
+    level: str
+    text: str
+
+
+async def read_election(servers: ServerProcesses, election: str, killed_ns: int) -> list[str]:
+    """Return the lines to print for the election that has just ended.
+
+    `killed_ns` is the value of `time.perf_counter_ns` when the leader was killed.
+    """
+    import anyio
+
+    await anyio.sleep(_LOG_DELAY_S)
+    logs = [server.log for server in servers.running]
+    heading = f"the {election} election, from the servers' logs (time since the kill):"
+    # Ids are random, so the names do not tell who outranks whom.
+    by_id = sorted(servers.watcher.servers, key=lambda server: server.node)
+    ranking = " < ".join(server.name for server in by_id)
+    return [heading, f"  order of ids: {ranking}", *merge_logs(logs, killed_ns)]
+
+
+def merge_logs(logs: Iterable[str], killed_ns: int) -> list[str]:
+    """Return the election's steps since `killed_ns`, in the order in which they happened."""
+    steps = [step for log in logs for step in _steps_in(log) if step.at_ns >= killed_ns]
+    steps.sort(key=lambda step: step.at_ns)
+    # The result is logged above debug level. Messages that were sent after it decided nothing.
+    while steps and steps[-1].level == "debug":
+        steps.pop()
+    lines = [f"  {(step.at_ns - killed_ns) / 1e6:6.1f} ms  {step.text}" for step in steps]
+    if len(lines) > _STEPS_MAX:
+        kept = _STEPS_MAX // 2
+        lines[kept:-kept] = [f"  ... {len(lines) - _STEPS_MAX} more"]
+    return lines
+
+
+def _steps_in(log: str) -> Iterator[_Step]:
+    for line in log.splitlines():
+        try:
+            record = json.loads(line)
+        except ValueError:
+            continue  # The line is incomplete, or a plugin has printed it.
+        if isinstance(record, dict) and "election_ns" in record:
+            yield _Step(record["election_ns"], record["level"], record["message"])

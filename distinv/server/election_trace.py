@@ -1,0 +1,129 @@
+"""Debug log lines for the messages of an election, including the quorum's vote.
+
+The trace only watches the node's effects, so it works with any election plugin and cannot change a
+decision. A server without a trace runs none of this code.
+
+Lines are logged at the end of a turn, when a peer may already have answered. Each line therefore
+carries the time of its step, by which the logs of the servers on one machine can be merged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from msgspec.structs import replace
+
+from distinv.core.events import LeaderChanged, LogMessage, Send
+from distinv.core.node import Node
+from distinv.entry import NodeId
+from distinv.wire.messages import (
+    ElectionMessage,
+    NominateHint,
+    Prepare,
+    PrepareRejected,
+    PreVote,
+    PreVoteReply,
+    Promise,
+)
+
+LINES_MAX = 100
+"""Number of lines between two changes of the leader. Without a quorum, elections never end."""
+_DESCRIPTION_CHARS_MAX = 80
+
+_Handlers = dict[type, Callable[[Any, int], None]]
+
+
+class ElectionTrace:
+    """Adds to `lines`, the log of the current turn, and passes each effect on to `handlers`."""
+
+    def __init__(
+        self, node: Node, lines: list[LogMessage], handlers: _Handlers, clock_ns: Callable[[], int]
+    ) -> None:
+        self._node = node
+        self._lines = lines
+        self._handlers = handlers
+        self._clock_ns = clock_ns
+        self._leader: NodeId | None = None
+        """The leader according to the effects so far. The node is already at its step's end."""
+        self._line_count = 0
+        self._last_line: LogMessage | None = None
+        self._last_description = ""
+
+    def handlers(self) -> _Handlers:
+        """Return the effect handlers that replace the given ones."""
+        return {
+            **self._handlers,
+            Send: self._on_send,
+            LogMessage: self._on_log_message,
+            LeaderChanged: self._on_leader_changed,
+        }
+
+    def _on_leader_changed(self, effect: LeaderChanged, now: int) -> None:
+        if effect.leader != self._leader:
+            self._leader = effect.leader
+            self._line_count = 0
+        self._handlers[LeaderChanged](effect, now)
+
+    def _on_log_message(self, effect: LogMessage, now: int) -> None:
+        """Add the time to the node's own lines, from its suspicion until it has a leader again."""
+        if self._node.leader is None or self._leader is None:
+            effect = replace(effect, election_ns=self._clock_ns())
+        self._handlers[LogMessage](effect, now)
+
+    def _on_send(self, effect: Send, now: int) -> None:
+        if self._line_count < LINES_MAX and (description := self._describe(effect.message)):
+            self._log_send(description, self._node.name_of(effect.to))
+        self._handlers[Send](effect, now)
+
+    def _log_send(self, description: str, receiver: str) -> None:
+        """Log a message. One that goes to several servers takes a single line."""
+        lines = self._lines
+        if lines and lines[-1] is self._last_line and description == self._last_description:
+            previous = lines.pop()
+            line = replace(previous, text=f"{previous.text}, {receiver}")
+        else:
+            line = self._line(f"sends {description} to {receiver}")
+            self._line_count += 1
+        lines.append(line)
+        self._last_line = line
+        self._last_description = description
+        if self._line_count == LINES_MAX:
+            lines.append(self._line("omitting further election messages until the leader changes"))
+
+    def _line(self, text: str) -> LogMessage:
+        return LogMessage("debug", text, election_ns=self._clock_ns())
+
+    def _describe(self, message: object) -> str:
+        """Return a message in words, or "" if it is not part of an election."""
+        match message:
+            case ElectionMessage():
+                return self._describe_body(message.body)
+            case NominateHint():
+                return "a nomination"
+            case PreVote():
+                return "a pre-vote request"
+            case PreVoteReply(granted=True):
+                return "its pre-vote"
+            case PreVoteReply():
+                return "a refusal (it still has a leader)"
+            case Prepare():
+                return f"a vote request for term {message.ballot.term}"
+            case Promise():
+                return f"its vote for term {message.ballot.term}"
+            case PrepareRejected():
+                return f"a refusal of term {message.ballot.term}"
+        return ""
+
+    def _describe_body(self, body: bytes) -> str:
+        """Return the plugin's description of its message, or else the bytes."""
+        election: Any = self._node.election_adapter.election
+        description = None
+        with suppress(Exception):  # The method is optional, and a plugin can raise anything.
+            description = election.describe_message(body, self._node.name_of)
+        if not (isinstance(description, str) and description and description.isprintable()):
+            description = repr(body)
+        if len(description) > _DESCRIPTION_CHARS_MAX:
+            return description[:_DESCRIPTION_CHARS_MAX] + "..."
+        return description
