@@ -25,6 +25,7 @@ from distinv.plugins.observer import Observer, ObserverContext
 from distinv.runtime.cluster import Cluster
 from distinv.testing import MemoryCluster, simulate
 from distinv.testing.simulator.plan import draw_plan
+from distinv.testing.simulator.schedules import SCHEDULES
 
 
 def some_factory(context: object) -> Any:
@@ -465,6 +466,14 @@ def test_simulator_uses_an_installed_plugin_only_if_selected(
     assert f"--set {kind}=custom" in outcome.plan.options_from(plan)
     with pytest.raises(ConfigError, match=r"one of .*, custom$"):
         plan.changed([f"{kind}=other"])
+
+
+def test_scripted_switch_works_with_an_installed_election(site: Path) -> None:
+    source = hook("elections(): return {'mine': Ring}") + "from distinv.election.ring import Ring"
+    install(site, "homework", source)
+    schedule = SCHEDULES["switch-while-away"]
+    plan = schedule.draw(1).changed(["election=mine"])
+    assert simulate(1, plan=plan, schedule=schedule).failure == ""
 
 
 # --- many clients -----------------------------------------------------------------------------

@@ -129,7 +129,8 @@ class Simulation:
         if multicast is None and plan.multicast not in MULTICASTS:
             multicast = plugins_with(()).load("multicast", plan.multicast)
         if election or multicast:  # The given plugin must stay in use on every server.
-            plan = evolve(plan, switching=False, mixed=False)
+            has_scripted_switches = plan.switching and schedule is not None
+            plan = evolve(plan, switching=has_scripted_switches, mixed=False)
         self.plan = plan
         self.world = World(seed, plan, trace=trace)
         kind = LogCluster if plan.shared_log else SimCluster
