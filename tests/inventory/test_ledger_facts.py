@@ -146,7 +146,7 @@ def test_cached_reference_finds_later_undos(monkeypatch):
     for _ in range(8):
         history.run(reverse(history.run(receive(2, reference="other"))))
         history.run(reverse(history.run(receive(5, reference="PO"))))
-        assert total(ledger(history, reference="PO")) == {}
+        assert total(ledger(history, reference="PO", since=2)) == {}
     assert total(ledger(history, reference="other", newest_first=True)) == {}
     assert len(ledger(history, reference="other")) == 16
 
@@ -217,6 +217,7 @@ def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
 def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
     monkeypatch.setattr(ledger_references, "_MANY_COMMANDS", 1 + 5 * seed)
+    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1 + seed)
     monkeypatch.setattr(ledger_references, "_SCANNED_BYTES_MAX", 3_000)
     random = Random(seed)
     history = stocked()
@@ -251,4 +252,5 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
     assert to_json(watched(history)) == to_json(entries)
     assert to_json(ledger(history, sku="MUG", limit=7)) == to_json(entries)
     of_reference = [entry for entry in entries if entry.reference == "A"]
+    assert ledger(history, reference="A") == of_reference
     assert ledger(history, reference="A", limit=3) == of_reference

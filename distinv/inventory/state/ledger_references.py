@@ -20,6 +20,8 @@ from distinv.inventory.state.ledger_outlines import Outlines, has_kind
 from distinv.inventory.state.tables import Tables
 
 _CACHED_BYTES = 16 << 20
+_FEW_COMMANDS = 16
+"""A reference with fewer commands is not worth caching."""
 _MANY_COMMANDS = 200
 _SCANNED_BYTES_MAX = 40_000
 _SKIPPED_ROWS_MAX = 4
@@ -50,10 +52,26 @@ class References:
             return ledger.seqs_of_reference(reference, first, last, newest_first=newest_first)
         if self._found.get(reference) is not None:
             return self._searched(reference, first, last, newest_first)
+        if not newest_first and first <= self._tables.ledger.horizon.seq + 1:
+            return self._from_start(reference, last)
         booked = list(islice(self._booked(reference, last), _MANY_COMMANDS))
         if len(booked) == _MANY_COMMANDS:
             return self._scanned(reference, first, last, newest_first)
-        return self._with_reversals(booked, last).between(first, last, newest_first)
+        found = self._with_reversals(booked, last)
+        if len(booked) >= _FEW_COMMANDS:
+            self._remember(reference, found)
+        return found.between(first, last, newest_first)
+
+    def _from_start(self, reference: str, last: int) -> Iterator[int]:
+        """Search only as far as the page reads, which works because reversals follow originals."""
+        booked = self._booked(reference, last)
+        pending: list[int] = []
+        while batch := list(islice(booked, _FEW_COMMANDS)):
+            found = sorted({*pending, *self._with_reversals(batch, last).seqs})
+            complete = bisect_right(found, batch[-1])
+            yield from found[:complete]
+            pending = found[complete:]
+        yield from pending
 
     def _scanned(self, reference: str, first: int, last: int, newest_first: bool) -> Iterator[int]:
         """Scan the first rows, which fill a page of a frequent reference without any search."""
@@ -84,9 +102,12 @@ class References:
             found = self._with_reversals(list(self._booked(reference, last)), last)
         elif last > found.last:
             found = self._extended(reference, found, last)
+        self._remember(reference, found)
+        return found.between(first, last, newest_first)
+
+    def _remember(self, reference: str, found: _Found) -> None:
         size_bytes = found.seqs.itemsize * len(found.seqs)
         self._found.put(reference, found, min(size_bytes, _CACHED_BYTES // 2))
-        return found.between(first, last, newest_first)
 
     def _reversal_tables(self) -> list[Table]:
         database = self._tables.database
