@@ -196,6 +196,16 @@ def test_imported_cancellation_lowers_sales_and_return_does_not(shop, report, tm
     assert report() == [{"sku": "A", "received": 10, "sold": 4, "returned": 4, "closing": 10}]
 
 
+def test_cancellation_that_an_import_had_to_receive_lowers_sales(shop, report):
+    about = {"reason": "correction", "reference": "O1", "note": "import 1"}
+    shop.receive({"A": 10}, **about)
+    shop.purchase({"A": 4})
+    shop.receive({"A": 3}, **about, idempotency_key="import-order/1")
+    for sold in 1, 4, 1:
+        assert report() == [{"sku": "A", "received": 10, "sold": sold, "closing": 10 - sold}]
+        shop.reverse(shop.seq)
+
+
 def test_scales_are_converted_and_units_are_kept_apart(shop, report):
     shop.put_item("A", unit="kg", scale=1)
     since = shop.receive({"A": 15}).seq

@@ -113,3 +113,16 @@ async def test_report_covers_all_partitions(tmp_path: Path) -> None:
         assert rows == [f'"{sku}","","each",0,10,3,0,0,0,0,7' for sku in SKUS]
         with pytest.raises(InvalidRequest, match="must be times"):
             await shop.export(path, what="report", since=1)
+
+
+async def test_report_takes_an_imported_cancellation_off_the_sales(tmp_path: Path) -> None:
+    path = tmp_path / "orders.csv"
+    async with stocked() as (shop, _):
+        for status in "sold", "cancel":
+            lines = "".join(f"O1,{sku},2,{status}\n" for sku in SKUS)
+            path.write_text(f"reference,sku,quantity,status\n{lines}")
+            imported = await shop.import_file(path, kind="orders", statuses={status: status})
+            assert imported.applied
+        await shop.export(tmp_path / "report.csv", what="report")
+        rows = (tmp_path / "report.csv").read_text().splitlines()[1:]
+        assert rows == [f'"{sku}","","each",0,10,0,0,0,0,0,10' for sku in SKUS]

@@ -20,6 +20,7 @@ from distinv.api.past_arguments import moment_of
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.files.export.accounts import Account, Column, ReportRow
+from distinv.files.export.cancellations import Cancellations
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind
 from distinv.inventory.protocol.queries import (
@@ -180,6 +181,7 @@ class _Reader:
             position = history.end
 
     async def _add_command(self, row: HistoryRow, entries: AsyncIterator[LedgerEntry]) -> None:
+        cancellations = Cancellations(self._backend, row)
         for effect in effects_of(row):
             if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
                 self.accounts[effect.item.sku].describe(effect.item)
@@ -191,12 +193,14 @@ class _Reader:
                 entry = await anext(entries, None)
                 if entry is None or (entry.seq, entry.sku) != (row.seq, line.sku):
                     raise _history_changed()
-                self._add_entry(entry)
+                await self._add_entry(entry, cancellations)
 
-    def _add_entry(self, entry: LedgerEntry) -> None:
+    async def _add_entry(self, entry: LedgerEntry, cancellations: Cancellations) -> None:
         account = self.accounts[entry.sku]
         for cause, delta in entry.breakdown.items():
-            if cause in _COLUMN_OF_CAUSE:
+            if cause == "received" and await cancellations.includes(entry):
+                account.add(entry.location, Column.SOLD, delta)
+            elif cause in _COLUMN_OF_CAUSE:
                 account.add(entry.location, _COLUMN_OF_CAUSE[cause], delta)
             elif entry.reverses is None:  # A newer server could explain this entry.
                 raise _cause_unknown(entry)
