@@ -60,6 +60,8 @@ class StockCopy:
         self.cluster = 0
         self.position = (0, 0)
         """Position in the history. Unlike `seq`, it also advances when a reservation expires."""
+        self.is_updating = False
+        """Whether `apply` is under way. A process that is forked meanwhile never sees it end."""
         self.counted_at = 0
         """Seq of the last change to any stocktake."""
         self.items: dict[str, Item] = {}
@@ -98,6 +100,7 @@ class StockCopy:
 
     def apply(self, history: History) -> None:
         """Apply the next history rows. Raises VersionMismatch if a row cannot be decoded."""
+        self.is_updating = True
         for row in history.rows:
             for effect in effects_of(row):
                 for line in effect.lines:
@@ -114,6 +117,7 @@ class StockCopy:
         self._recent.extend(history.rows)
         self.cluster = history.cluster or self.cluster
         self.position, self.seq = history.end, history.end[0]
+        self.is_updating = False
 
     def _apply_to_catalog(self, effect: Effect, seq: int) -> None:
         item, location, subject = effect.item, effect.location, effect.subject

@@ -406,7 +406,9 @@ class LiveStock(live.LiveReads):
         # Only an outage leads to an older copy. A revoked credential, for example, must raise.
         for process in reversed(self._running.values()):
             with suppress(Unavailable):
-                return process.stock.copy
+                copy = process.stock.copy
+                if process is own or not copy.is_updating:  # A fork can cut a command in half.
+                    return copy
         return own.stock.copy
 
     @property

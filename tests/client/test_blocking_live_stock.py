@@ -7,6 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 
 import anyio
 import pytest
@@ -23,6 +24,7 @@ from distinv import (
     Unavailable,
     sync,
 )
+from distinv.api.stock_copy import StockCopy
 from distinv.client.live import RenewedTimeout
 from distinv.testing import MemoryCluster
 from distinv.testing.processes import ServerProcesses
@@ -118,7 +120,10 @@ def test_descendants_serve_the_inherited_copy_until_they_have_their_own(monkeypa
     with MemoryCluster(1).blocking_client() as client:
         client.put_item("MUG")
         stock = sync.LiveStock(client)
-        inherited = stock.copy
+        assert stock.available("MUG") == 0
+        inherited = StockCopy()  # Unlike the real one, no thread updates it after the fork.
+        inherited.apply(SimpleNamespace(rows=(), cluster=1, end=(1, 0)))
+        stock._live().stock._copy = inherited
         failure = Unavailable()
         with pytest.MonkeyPatch.context() as outage:
             outage.setattr(LiveStock, "_load", fail)
@@ -127,6 +132,12 @@ def test_descendants_serve_the_inherited_copy_until_they_have_their_own(monkeypa
                 fork(process)
                 assert stock.copy is inherited
                 assert not stock.is_current
+
+            # After a fork, the thread that was updating the copy is gone.
+            with pytest.raises(SystemExit):
+                inherited.apply(SimpleNamespace(rows=iter(sys.exit, None)))
+            with pytest.raises(Unavailable):
+                stock.available("MUG")
         stock.wait()
         assert stock.copy is not inherited
 
