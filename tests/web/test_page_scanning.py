@@ -265,6 +265,14 @@ async def test_lines_are_brought_back_with_their_own_settings(shop, kind, name, 
     assert (again.fields["location"], again.fields[name]) == ("main", booked)
 
 
+async def test_undo_says_that_open_orders_need_the_goods(shop):
+    done = await submit(shop, MUG, action="receive", quantity="10")
+    await shop.client.reserve({"MUG": 8})
+    assert "open orders need" in (await done.undo()).html
+    await shop.client.ship({"MUG": 7})
+    assert "open orders need" not in (await done.undo()).html
+
+
 async def test_undo_names_the_goods_that_are_gone(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
     await shop.client.ship({"MUG": 8})
