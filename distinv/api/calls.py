@@ -30,8 +30,8 @@ from distinv.api.builders.stock import *  # noqa: F403
 from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.corrections import warn_if_not_restocked
 from distinv.api.count_sheets import is_sheet, record_sheet
-from distinv.api.ended_reservations import warn_if_ended
-from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
+from distinv.api.ended_reservations import warn_if_ended, warn_of_ended_receipt
+from distinv.api.hold_attempts import OPEN_ATTEMPTS, concerns_holds, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
 from distinv.api.open_orders import explain_open_orders
 from distinv.api.unused_times import may_ignore_time, warn_of_unused_times
@@ -120,15 +120,18 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
             value, accepted = await send_observed(backend, with_outcome(call), timeout)
             warn_if_reopened(call, accepted)
             await warn_of_unused_times(backend, call.operations, accepted)
-        elif OPEN_ATTEMPTS:
+        elif OPEN_ATTEMPTS and concerns_holds(call):
             value = await send_observed(backend, call, timeout)
         else:
             value = await backend.send(call, timeout)
     except (InsufficientStock, CountBelowCommitted) as error:
-        await explain_open_orders(backend, call.operations, error)
+        await explain_open_orders(backend, call.operations, error, timeout)
         raise
-    if isinstance(value, Receipt) and value.already_counted:
-        await warn_if_not_restocked(backend, call, value)
+    if isinstance(value, Receipt):
+        if value.already_counted:
+            await warn_if_not_restocked(backend, call, value)
+        if value.replayed:
+            await warn_of_ended_receipt(backend, call.operations, value, timeout)
     if isinstance(value, (Reservation, Count)) and value.replayed:
         return cast(T, await _refreshed(backend, call, value, timeout))
     return value
@@ -150,5 +153,5 @@ async def _refreshed(
             count = await backend.query(query_builders.get_count(replayed.id, timeout=timeout))
             return evolve(count, replayed=True)
         current = await backend.query(query_builders.get_reservation(replayed.id, timeout=timeout))
-    warn_if_ended(operation, current)
+    warn_if_ended(call.operations, current)
     return evolve(current, replayed=True)

@@ -15,14 +15,15 @@ protects those attempts, but can miss a commit that another client sends outside
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
-from typing import TypeVar
+from typing import Any, TypeVar
 from uuid import UUID
 
 from attrs import Factory, define, evolve
 
+from distinv._util.owners import Owner
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
@@ -31,10 +32,12 @@ from distinv.api.locations import with_outcome
 from distinv.api.query_builders import get_reservation
 from distinv.api.values import closed_error, reading_replayed_result
 from distinv.errors import (
+    DistinvError,
     IdempotencyKeyReused,
     OutcomeUnknown,
     PermissionDenied,
     Refused,
+    Rejected,
     ReservationClosed,
     Unavailable,
     VersionMismatch,
@@ -45,28 +48,12 @@ from distinv.model import Receipt, Reservation
 
 T = TypeVar("T")
 
-OPEN_ATTEMPTS: list[HoldAttempt] = []
+_LOGGER = logging.getLogger("distinv.client")
+
+OPEN_ATTEMPTS: set[HoldAttempt] = set()
 """The open blocks, in all threads."""
-_probe: ContextVar[None] = ContextVar("hold")
-
-
-class _Owner:
-    """The thread, task or greenlet that created this object.
-
-    Each of these has its own `Context`. A child inherits the values of context variables, so they
-    cannot identify the owner, but a token is valid only in the very context that created it.
-    """
-
-    def __init__(self) -> None:
-        self._token = _probe.set(None)
-
-    def is_running(self) -> bool:
-        try:
-            _probe.reset(self._token)
-        except (ValueError, RuntimeError):  # The latter means that the owner is in this method too.
-            return False
-        self._token = _probe.set(None)
-        return True
+_BUCKETS: list[list[HoldAttempt]] = [[] for _ in range(1021)]
+"""The same blocks, spread by reservation id. Buckets are never removed, so they need no lock."""
 
 
 @define(eq=False)
@@ -76,7 +63,7 @@ class HoldAttempt:
     backend: Backend
     reservation: Reservation
     key: str | UUID | None
-    owner: _Owner = Factory(_Owner)
+    owner: Owner = Factory(Owner)
     has_foreign_commit: bool = False
     """Whether another thread or task has sent a commit through this client."""
     has_released: bool = False
@@ -94,14 +81,16 @@ class HoldAttempt:
     @contextmanager
     def observing(self) -> Iterator[None]:
         """Observe the commits that the client sends while the block is open."""
-        OPEN_ATTEMPTS.append(self)
-        for other in _attempts(self.backend, {self.reservation.id}):
+        OPEN_ATTEMPTS.add(self)
+        _bucket(self.reservation.id).append(self)
+        for other in _attempts(self.backend, self.reservation.id):
             if other is not self:
                 self.has_rival = True
                 other.has_rival = True
         try:
             yield
         finally:
+            _bucket(self.reservation.id).remove(self)
             OPEN_ATTEMPTS.remove(self)
 
     async def join(self, timeout: Timeout) -> Reservation:
@@ -136,6 +125,34 @@ class HoldAttempt:
 
     async def undo(self, release: Callable[..., Awaitable[object]]) -> None:
         """Release the reservation, unless other code may rely on its commit."""
+        try:
+            self.has_released = await self._release(release)
+        except DistinvError as error:
+            if self._may_stay_committed(error):
+                self._log_kept(error)
+            raise
+        if not self.has_released:
+            self._log_kept("Other code may have committed it.")
+
+    def _may_stay_committed(self, error: DistinvError) -> bool:
+        """Return whether a release that failed in this way can leave units that never expire."""
+        if isinstance(error, ReservationClosed):
+            return error.state == "committed"
+        if isinstance(error, Rejected):
+            return True
+        return bool(self.commits or self.commits_in_doubt or self.has_foreign_commit)
+
+    def _log_kept(self, cause: object) -> None:
+        """Use the log, because a filter could make a warning replace the block's exception."""
+        _LOGGER.warning(
+            "a hold block failed, but reservation %d may stay committed; release it unless the "
+            "order is paid: %s",
+            self.reservation.id,
+            cause,
+        )
+
+    async def _release(self, release: Callable[..., Awaitable[object]]) -> bool:
+        """Send the release. Return False instead if older servers cannot make it safe."""
         reservation = self.reservation
         is_alone = not (reservation.replayed or self.has_rival or self.has_foreign_commit)
         if is_alone:
@@ -149,11 +166,11 @@ class HoldAttempt:
             await release(reservation, if_held=True, idempotency_key=guard)
         except VersionMismatch:  # Servers do not count commits before protocol 4.
             if not is_alone or not await self._has_no_foreign_commit(in_doubt):
-                return
+                return False
             await release(reservation, idempotency_key=self._guard)
         finally:
             own_commits.reset(token)
-        self.has_released = True
+        return True
 
     async def _forget_lost_commits(self) -> None:
         """Stop claiming the commits in doubt that turn out not to have been applied."""
@@ -181,10 +198,19 @@ class HoldAttempt:
         return f"distinv-hold/{self.reservation.id}/retried"
 
 
+def concerns_holds(call: Call[Any]) -> bool:
+    """Return whether a command may commit or replay the reservation of an open block."""
+    for operation in call.operations:
+        if call.idempotency_key is not None and operation.kind in (Kind.RESERVE, Kind.COMMIT):
+            return True
+        if isinstance(operation, Commit) and _bucket(operation.reservation):
+            return True
+    return False
+
+
 async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send a command, and tell the open blocks what it did to their reservations."""
-    kinds = {operation.kind for operation in call.operations}
-    if kinds.isdisjoint((Kind.RESERVE, Kind.COMMIT)):
+    if not concerns_holds(call):
         return await backend.send(call, timeout)
     committed_ids = [op.reservation for op in call.operations if isinstance(op, Commit)]
     callers = _callers(backend, committed_ids)
@@ -202,7 +228,7 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
             for attempt in callers:
                 attempt.keys_in_doubt.append(error.idempotency_key)
         raise
-    if accepted.replayed and Kind.RESERVE in kinds:
+    if accepted.replayed and any(op.kind == Kind.RESERVE for op in call.operations):
         _note_rival(backend, accepted)
     for attempt in callers:
         attempt.commits_in_doubt -= 1
@@ -211,19 +237,21 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
             attempt.committed_first = True
 
     if accepted.replayed:
-        for attempt in _attempts(backend, set(committed_ids)):
+        for attempt in _attempts(backend, *set(committed_ids)):
             await _check_not_released(attempt, call.idempotency_key, timeout)
     return value
 
 
-def _attempts(backend: Backend, reservation_ids: set[int]) -> list[HoldAttempt]:
-    """Return the open blocks that hold one of these reservations through `backend`."""
-    attempts = OPEN_ATTEMPTS.copy()  # Other threads change the list.
-    return [
-        attempt
-        for attempt in attempts
-        if attempt.backend is backend and attempt.reservation.id in reservation_ids
-    ]
+def _bucket(reservation_id: int) -> list[HoldAttempt]:
+    return _BUCKETS[reservation_id % len(_BUCKETS)]
+
+
+def _attempts(backend: Backend, *reservation_ids: int) -> Iterator[HoldAttempt]:
+    """Yield the open blocks that hold one of these reservations through `backend`."""
+    for reservation_id in reservation_ids:
+        for attempt in _bucket(reservation_id).copy():  # Other threads change the list.
+            if attempt.backend is backend and attempt.reservation.id == reservation_id:
+                yield attempt
 
 
 def _callers(backend: Backend, committed_ids: list[int]) -> list[HoldAttempt]:
@@ -232,18 +260,17 @@ def _callers(backend: Backend, committed_ids: list[int]) -> list[HoldAttempt]:
     An attempt is listed once for each of its commits, because the server counts them all.
     """
     callers = []
-    for reservation_id in committed_ids:
-        for attempt in _attempts(backend, {reservation_id}):
-            if not attempt.owner.is_running():
-                attempt.has_foreign_commit = True
-            elif not attempt.has_rival:
-                callers.append(attempt)
+    for attempt in _attempts(backend, *committed_ids):
+        if not attempt.owner.is_running():
+            attempt.has_foreign_commit = True
+        elif not attempt.has_rival:
+            callers.append(attempt)
     return callers
 
 
 def _note_rival(backend: Backend, replayed: Accepted) -> None:
     """Record that a repeated `reserve` has given the reservation of an open block to other code."""
-    for attempt in _attempts(backend, {row.id for row in replayed.reservations}):
+    for attempt in _attempts(backend, *{row.id for row in replayed.reservations}):
         attempt.has_rival = True
 
 

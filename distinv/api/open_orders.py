@@ -7,13 +7,14 @@ replicated state and cannot change, so the client reads the levels and rewords o
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
 from distinv._util.messages import set_text
 from distinv.api import query_builders
+from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
-from distinv.errors import CountBelowCommitted, DistinvError, InsufficientStock
+from distinv.api.details import short_timeout, try_query
+from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol.commands import Kind, Operation
 from distinv.inventory.protocol.rejections import SHORTAGES, Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
@@ -23,8 +24,6 @@ ShortageError: TypeAlias = InsufficientStock | CountBelowCommitted
 
 _LOWERING = (Kind.ADJUST, Kind.SET_ON_HAND, Kind.TRANSFER, Kind.REVERSE, Kind.APPLY_COUNT)
 _REASONS = (*SHORTAGES, Reason.BELOW_COMMITTED, Reason.SEVERAL_BELOW_COMMITTED)
-_TIMEOUT_S = 1.0
-"""The wait for the levels. An outage must not hold up a rejection that is already certain."""
 _RULE = "Units that open orders have reserved or committed are not available."
 
 
@@ -43,13 +42,13 @@ def obstacles_of(error: ShortageError) -> dict[Shortage, Obstacle]:
 
 
 async def explain_open_orders(
-    backend: Backend, operations: Sequence[Operation], error: ShortageError
+    backend: Backend, operations: Sequence[Operation], error: ShortageError, timeout: Timeout = None
 ) -> None:
     """Reword the error if open orders caused it. A rejected sale stays as it is, at no cost."""
     reason, _ = reason_of(error)
     if reason not in _REASONS or operations[error.operation].kind not in _LOWERING:
         return
-    levels = await _read_levels(backend, error.shortages)
+    levels = await _read_levels(backend, error.shortages, timeout)
     obstacles = _obstacles_among(levels, error)
     if obstacles:
         vars(error)["_obstacles"] = obstacles
@@ -77,13 +76,13 @@ def _obstacles_among(levels: Sequence[Level], error: ShortageError) -> dict[Shor
     return obstacles
 
 
-async def _read_levels(backend: Backend, shortages: Sequence[Shortage]) -> Sequence[Level]:
+async def _read_levels(
+    backend: Backend, shortages: Sequence[Shortage], timeout: Timeout = None
+) -> Sequence[Level]:
     """Return the levels of the first shortages, or none if they cannot be read."""
-    if backend.claims is None or backend.claims.may("read"):
-        keys = [(short.sku, short.location) for short in shortages[: LIMITS.lines_per_command]]
-        with suppress(DistinvError):
-            return await backend.query(query_builders.levels(keys, timeout=_TIMEOUT_S))
-    return ()
+    keys = [(short.sku, short.location) for short in shortages[: LIMITS.lines_per_command]]
+    query = query_builders.levels(keys, timeout=short_timeout(timeout))
+    return await try_query(backend, query) or ()
 
 
 def _may_have_orders(levels: Sequence[Level], operations: Sequence[Operation]) -> bool:

@@ -22,6 +22,7 @@ from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
 from distinv.api.cursors import decode_cursor
+from distinv.api.ended_reservations import warn_of_ended_receipt
 from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
 from distinv.api.open_orders import explain_open_orders
@@ -171,6 +172,8 @@ class Call:
             await explain_open_orders(backend, command.operations, error)
             raise
         await warn_of_unused_times(backend, command.operations, accepted)
+        if isinstance(value, Receipt) and value.replayed:
+            await warn_of_ended_receipt(backend, command.operations, value, None)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
         by_default = command.sellable_by_default

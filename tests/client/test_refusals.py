@@ -160,3 +160,16 @@ def test_import_names_the_open_orders_that_prevent_a_line(store, tmp_path, dry_r
     path.write_text("sku,quantity,location\nB,3,annex\n")
     report = store.import_file(path, kind="set", dry_run=dry_run)
     assert "open orders need 4 of the 5 on hand" in report.errors[0].message
+
+
+def test_outage_after_a_rejection_neither_hides_it_nor_ignores_a_short_timeout(store, monkeypatch):
+    async def fail(query):
+        timeouts.append(query.options["timeout"])
+        raise distinv.Unavailable
+
+    timeouts = []
+    monkeypatch.setattr(store._backend, "query", fail)
+    for timeout in 0.1, 30:
+        with pytest.raises(distinv.InsufficientStock):
+            store.adjust({"B": -99}, timeout=timeout)
+    assert timeouts == [0.1, 1]

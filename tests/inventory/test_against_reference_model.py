@@ -175,6 +175,7 @@ class Shop(RuleBasedStateMachine):
 
 
 @pytest.mark.parametrize("examples", sweep([15, 60], default=1))
+@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_store_matches_reference_model(examples: int) -> None:
     chosen = settings(max_examples=examples, stateful_step_count=40, report_multiple_bugs=False)
     run_state_machine_as_test(Shop, settings=chosen)

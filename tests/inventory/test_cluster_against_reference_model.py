@@ -131,6 +131,7 @@ def replayed(records: Records) -> ReferenceModel:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(20), default=3))
+@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_cluster_matches_reference_model_despite_restarts(seed: int) -> None:
     backend, options = jumping_clock("asyncio")
     rounds = draw_rounds(Random(seed))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import copy_context
 
 import anyio
@@ -23,7 +24,7 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
-from distinv.api.hold_attempts import HoldAttempt
+from distinv.api.hold_attempts import HoldAttempt, concerns_holds
 from distinv.inventory.protocol.commands import Command, Kind
 from distinv.testing import MemoryCluster
 
@@ -225,3 +226,70 @@ def test_replay_of_a_released_reservation_warns_in_reserve_and_raises_in_hold(st
     assert caught[0].filename == __file__
     with pytest.raises(ReservationClosed), store.hold(VASE, idempotency_key="order"):
         pass
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_wait_for_does_not_change_who_commits(caplog):
+    async def webhook(cart):
+        await shop.commit(cart)
+
+    async def state_after(start):
+        with suppress(Declined):
+            async with shop.hold(VASE) as cart:
+                await asyncio.wait_for(start(cart), 60)
+                raise Declined
+        return (await shop.get_reservation(cart)).state
+
+    async with MemoryCluster(1) as cluster, cluster.client() as shop:
+        await shop.execute([calls.put_item("VASE"), calls.receive({"VASE": 2})])
+        with pytest.deprecated_call():
+            assert await state_after(shop.commit) == "released"
+        assert "may stay committed" not in caplog.text
+        assert await state_after(lambda cart: asyncio.create_task(webhook(cart))) == "committed"
+        assert await state_after(lambda cart: asyncio.shield(shop.commit(cart))) == "committed"
+
+
+@pytest.mark.parametrize("servers", ["store", "old_store"])
+def test_block_logs_the_commit_that_it_keeps(request, servers, caplog):
+    store = request.getfixturevalue(servers)
+    with suppress(Declined), store.hold(VASE) as cart:
+        from_another_client(store, calls.commit(cart))
+        raise Declined
+    assert f"reservation {cart.id} may stay committed" in caplog.text
+
+
+@pytest.mark.parametrize("commits", [False, True])
+def test_block_logs_a_failed_release_unless_the_cart_will_expire(store, commits, caplog):
+    def fail(*arguments):
+        raise Unavailable
+
+    with suppress(Declined), store.hold(VASE) as cart:
+        if commits:
+            store.commit(cart)
+        intercept(store, "send", fail)
+        raise Declined
+    assert ("may stay committed" in caplog.text) == commits
+
+
+def test_open_blocks_do_not_observe_other_orders(store):
+    with ExitStack() as blocks:
+        carts = [blocks.enter_context(store.hold(VASE)) for _ in range(3)]
+        assert concerns_holds(calls.commit(carts[1]))
+        assert not concerns_holds(calls.commit(store.reserve(VASE)))
+        assert not concerns_holds(calls.reserve(VASE))
+
+
+def test_replayed_execute_warns_once_its_reservation_has_ended(store):
+    def fail(*arguments):
+        raise Unavailable
+
+    swap = [calls.reserve(VASE), calls.release(store.reserve(VASE))]
+    for _ in range(2):
+        receipt = store.execute(swap, idempotency_key="order")
+    store.release(receipt.reservations[0])
+    with pytest.warns(ReservationEndedWarning) as caught:
+        store.execute(swap, idempotency_key="order")
+    assert caught[0].filename == __file__
+    intercept(store, "query", fail)
+    assert store.execute(swap, idempotency_key="order").replayed

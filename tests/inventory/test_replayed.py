@@ -13,6 +13,7 @@ from distinv.inventory.protocol.queries import CountsQuery, ReservationsQuery
 MINUTE_US = 60 * 1_000_000
 
 
+@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_replayed_reserve_reports_that_the_reservation_has_expired(shop: CheckedStore) -> None:
     """Reporting "held" would be wrong, because another customer has bought the units."""
     cart = shop.reserve({"A": 10}, ttl=600, idempotency_key="cart-7")

@@ -340,3 +340,11 @@ async def test_problem_names_the_open_orders_that_prevent_an_adjustment(call):
     loss = {"lines": {"MUG": -6}}
     for path, body in ("/adjust", loss), ("/execute", {"ops": [{"op": "adjust", **loss}]}):
         assert b"10 to 4, because open orders have 7" in (await call("POST", path, body)).body
+
+
+async def test_replayed_execute_warns_of_a_released_reservation(call):
+    order = {"ops": [{"op": "reserve", "lines": {"MUG": 1}}]}
+    await call("POST", "/execute", order, idempotency_key="order")
+    await call("POST", "/reservations/1/release", {})
+    again = await call("POST", "/execute", order, idempotency_key="order")
+    assert "no units are reserved" in again.headers["distinv-warning"]

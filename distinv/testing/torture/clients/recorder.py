@@ -13,6 +13,7 @@ from attrs import define, field, frozen
 
 from distinv import sync
 from distinv.api import calls as builders
+from distinv.api.caller_warnings import collecting_warnings
 from distinv.client.client import InventoryClient
 from distinv.errors import (
     DistinvError,
@@ -95,7 +96,8 @@ class Recorder:
         """
 
         async def send() -> tuple[Answer, int | None]:
-            return _done(await _send(named.client, operation, arguments, timeout))
+            with collecting_warnings([]):  # Campaigns replay ended reservations on purpose.
+                return _done(await _send(named.client, operation, arguments, timeout))
 
         call = await self._record(named.name, operation, arguments, send, cancel_after)
         if call.seq is not None and call.end is not None:
