@@ -31,7 +31,8 @@ async def stop_on_signal(cluster: Cluster) -> None:
 async def main(data_dir: str, expect: int, election: str) -> None:
     cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect, election=election)
     async with cluster, anyio.create_task_group() as tasks:
-        tasks.start_soon(stop_on_signal, cluster)
+        if sys.platform != "win32":  # On Windows, Ctrl-C raises KeyboardInterrupt instead.
+            tasks.start_soon(stop_on_signal, cluster)
         await cluster.serve()
         tasks.cancel_scope.cancel()
 
@@ -47,5 +48,7 @@ if __name__ == "__main__":
     logging.getLogger("distinv").setLevel(logging.DEBUG)  # Shows the messages of each election.
     try:
         anyio.run(main, options.data_dir, options.expect, options.election, backend=options.backend)
+    except* KeyboardInterrupt:
+        sys.exit(130)
     except* DistinvError as errors:
         sys.exit(str(errors.exceptions[0]))

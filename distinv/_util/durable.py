@@ -7,6 +7,8 @@ import os
 import sys
 from pathlib import Path
 
+from distinv._util import platforms
+
 if sys.platform != "win32":
     import fcntl
 
@@ -26,7 +28,9 @@ def sync_descriptor(descriptor: int, *, data_only: bool = False) -> None:
 
 def sync_path(path: Path, flags: int = 0) -> None:
     """Open a file or directory with these additional flags, and sync it. Raises OSError."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | flags)
+    if platforms.IS_WINDOWS and path.is_dir():
+        return  # Windows cannot open a directory, and NTFS journals its entries.
+    descriptor = platforms.open_file(path, platforms.SYNC_ACCESS | flags)
     try:
         sync_descriptor(descriptor)
     finally:

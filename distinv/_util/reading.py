@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from distinv._util.platforms import positional_io
 from distinv._util.progress import report
 
 UNREADABLE = (errno.EIO, errno.EBADMSG)
@@ -54,7 +55,7 @@ def _read(descriptor: int, start: int, end: int) -> Chunk:
     try:
         # A read that reaches a bad sector returns the part before it, and only the next one fails.
         while start + len(data) < end:
-            more = os.pread(descriptor, end - start - len(data), start + len(data))
+            more = positional_io.pread(descriptor, end - start - len(data), start + len(data))
             if not more:
                 break
             data += more

@@ -14,17 +14,13 @@ import re
 import shutil
 import stat
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
 from tempfile import gettempdir
 
-from distinv._util.platforms import require_posix
-
-if sys.platform != "win32":
-    import fcntl
+from distinv._util import platforms
 
 _PREFIX = ".distinv-scratch-"
 _NAME = re.compile(re.escape(_PREFIX) + "[0-9a-f]{16}")
@@ -42,7 +38,6 @@ def scratch_dir(parent: Path | None = None) -> Iterator[Path]:
 
     The directory contains a lock file. To keep a result, move it out of the directory.
     """
-    require_posix()
     remove_abandoned(parent)
     while True:
         folder = Path(parent or gettempdir(), _PREFIX + token_hex(8)).absolute()
@@ -62,14 +57,13 @@ def scratch_dir(parent: Path | None = None) -> Iterator[Path]:
 
 def remove_abandoned(parent: Path | None = None) -> None:
     """Remove the directories that this user's dead processes left in `parent` or in TMPDIR."""
-    require_posix()
     with suppress(OSError):
         parent = Path(parent or gettempdir())
         for name in filter(_NAME.fullmatch, os.listdir(parent)):
             with suppress(OSError):
                 folder = parent / name
                 found = folder.lstat()
-                if stat.S_ISDIR(found.st_mode) and found.st_uid == os.geteuid():
+                if stat.S_ISDIR(found.st_mode) and found.st_uid == platforms.user_id():
                     with _locked(folder):
                         shutil.rmtree(folder, ignore_errors=True)
                     folder.rmdir()  # NFS keeps the lock file until it is closed.
@@ -80,9 +74,9 @@ def _locked(folder: Path) -> Iterator[None]:
     """Lock the directory. Raises BlockingIOError if it is in use, or FileNotFoundError if it has
     been removed.
     """
-    descriptor = os.open(folder / _LOCK, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    descriptor = platforms.open_file(folder / _LOCK, os.O_RDWR | os.O_CREAT | platforms.NO_FOLLOW)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        platforms.lock_file(descriptor)
         if not os.path.samestat(os.fstat(descriptor), (folder / _LOCK).stat()):
             raise FileNotFoundError(folder / _LOCK)
         yield
@@ -97,6 +91,9 @@ def _watched(folder: Path) -> Iterator[None]:
     The watcher inherits standard output, so a program that reads the output to its end also waits
     for the removal.
     """
+    if platforms.IS_WINDOWS:  # There is no `sh`, so the next run removes the directory.
+        yield
+        return
     watcher = None
     # A container may have no shell. The next run then removes the directory.
     with suppress(OSError):

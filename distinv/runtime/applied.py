@@ -13,17 +13,15 @@ from __future__ import annotations
 
 import os
 import struct
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
+from distinv._util import platforms
 from distinv._util.field_types import HASH_BYTES
+from distinv._util.platforms import positional_io
 from distinv.storage.failures import disk_failure
-
-if sys.platform != "win32":
-    import fcntl
 
 APPLIED_FILE = "applied"
 _FORMAT = struct.Struct(f">Q{HASH_BYTES}sI")
@@ -50,9 +48,8 @@ class AppliedFile:
         self._path = data_dir / APPLIED_FILE
         self._index = -1
         try:
-            self._file = open(  # noqa: SIM115
-                os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o644), "wb", buffering=0
-            )
+            descriptor = platforms.open_file(self._path, os.O_WRONLY | os.O_CREAT, 0o644)
+            self._file = open(descriptor, "wb", buffering=0)  # noqa: SIM115
         except OSError as error:
             raise disk_failure(self._path, error) from error
         try:
@@ -61,7 +58,7 @@ class AppliedFile:
             self.close()
             raise
         with suppress(OSError):  # Without the lock, readers are merely more cautious.
-            fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            platforms.lock_file(self._file.fileno(), shared=True)
 
     @property
     def index(self) -> int:
@@ -76,7 +73,7 @@ class AppliedFile:
         """
         if index > self._index:
             try:
-                os.pwrite(self._file.fileno(), _encode(index, entry_hash), 0)
+                positional_io.pwrite(self._file.fileno(), _encode(index, entry_hash), 0)
             except OSError as error:
                 raise disk_failure(self._path, error) from error
             self._index = index
@@ -107,11 +104,9 @@ def applied_index(data_dir: Path) -> int:
 
 def has_writer(data_dir: Path) -> bool:
     """Return whether a server process is keeping the file up to date."""
-    if sys.platform == "win32":
-        return False
     try:
         with (data_dir / APPLIED_FILE).open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            platforms.lock_file(file.fileno())
     except OSError as error:
         return isinstance(error, BlockingIOError)
     return False

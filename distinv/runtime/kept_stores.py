@@ -151,7 +151,7 @@ def _move(store: Path, folder: Path) -> None:
             os.link(wal, folder / wal.name)
         sync_directory(folder)
         for file in (store, wal):
-            with suppress(FileNotFoundError):
+            with suppress(FileNotFoundError, FileExistsError):  # Windows does not replace the link.
                 file.rename(folder / file.name)
         wal.unlink(missing_ok=True)  # Renaming a file onto its own link leaves both names.
         sync_directory(folder)

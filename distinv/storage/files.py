@@ -10,7 +10,9 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from distinv._util import platforms
 from distinv._util.durable import sync_descriptor, sync_path
+from distinv._util.platforms import positional_io
 
 _ZEROS = bytes(64 << 10)
 """Linux caches a file in units as large as its writes, and a large unit slows down each sync."""
@@ -33,16 +35,16 @@ class Files:
             self.sync_directory(path.parent)
 
     def open(self, path: Path, flags: int) -> int:
-        return os.open(path, flags | os.O_CLOEXEC, 0o600)
+        return platforms.open_file(path, flags, 0o600)
 
     def close(self, descriptor: int) -> None:
         os.close(descriptor)
 
     def write(self, descriptor: int, data: bytes, offset: int) -> None:
         """Write all of `data` at `offset`."""
-        written = os.pwrite(descriptor, data, offset)
+        written = positional_io.pwrite(descriptor, data, offset)
         while written < len(data):
-            written += os.pwrite(descriptor, data[written:], offset + written)
+            written += positional_io.pwrite(descriptor, data[written:], offset + written)
 
     def write_zeros(self, descriptor: int, offset: int, end: int) -> None:
         """Fill `offset..end` with zeros, so that the disk blocks are really allocated."""
@@ -56,7 +58,7 @@ class Files:
         chunks = []
         while size_bytes > 0:
             try:
-                chunk = os.pread(descriptor, size_bytes, offset)
+                chunk = positional_io.pread(descriptor, size_bytes, offset)
             except OSError as error:
                 if error.errno == errno.EIO:
                     raise Unreadable(error.errno, error.strerror) from error
@@ -87,7 +89,7 @@ class Files:
         Then drop the cache, because after a failed sync it may hold data that never reached the
         disk (Rebello et al., ATC 2020).
         """
-        descriptor = self.open(path, os.O_RDONLY)
+        descriptor = self.open(path, platforms.SYNC_ACCESS)
         try:
             self.sync(descriptor)
             if hasattr(os, "posix_fadvise"):
@@ -115,7 +117,7 @@ class Files:
         return found.st_ino, found.st_dev
 
     def replace(self, source: Path, target: Path) -> None:
-        os.replace(source, target)
+        platforms.replace(source, target)
 
     def remove(self, path: Path) -> None:
         """Remove a file if it exists."""

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from distinv._util.platforms import require_posix
+from distinv._util import platforms
+from distinv._util.platforms import positional_io
 from distinv.errors import StorageError
-
-if sys.platform != "win32":
-    import fcntl
 
 LOCK_FILE = "lock"
 
@@ -23,25 +20,25 @@ def lock_directory(directory: Path) -> int:
     Raises StorageError if another process holds the lock or the file system does not support locks,
     and OSError for other failures.
     """
-    require_posix()
     path = directory / LOCK_FILE
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = platforms.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        _lock(directory, descriptor, fcntl.LOCK_EX)
+        _lock(directory, descriptor, shared=False)
         os.ftruncate(descriptor, 0)
-        os.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
+        positional_io.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
     except BaseException:
         os.close(descriptor)
         raise
     return descriptor
 
 
-def _lock(directory: Path, descriptor: int, kind: int) -> None:
+def _lock(directory: Path, descriptor: int, *, shared: bool) -> None:
     """Take the lock without blocking, or raise StorageError."""
     try:
-        fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
+        platforms.lock_file(descriptor, shared=shared)
     except BlockingIOError as error:
-        holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
+        content = positional_io.pread(descriptor, 32, 0)
+        holder = content.decode("ascii", "replace").strip() or "unknown"
         raise StorageError(
             f"{directory} is in use by a running server (pid {holder}). Stop it first, or give "
             "this server its own data directory."
@@ -66,14 +63,13 @@ def locked(directory: Path) -> Iterator[None]:
 @contextmanager
 def locked_for_reading(directory: Path) -> Iterator[None]:
     """Hold a shared lock for reading. Writes nothing, so it works on a read-only disk."""
-    require_posix()
     try:
-        descriptor = os.open(directory / LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = platforms.open_file(directory / LOCK_FILE, os.O_RDONLY)
     except FileNotFoundError:  # No server has ever run here.
         yield
         return
     try:
-        _lock(directory, descriptor, fcntl.LOCK_SH)
+        _lock(directory, descriptor, shared=True)
         yield
     finally:
         os.close(descriptor)

@@ -11,6 +11,7 @@ from zlib import crc32
 
 from attrs import define
 
+from distinv._util import platforms
 from distinv.storage.files import Files, Unreadable
 from distinv.storage.format import SECTOR_BYTES, encode_file_head
 
@@ -105,7 +106,9 @@ def prepare_segment(
         files.close(descriptor)
         remove_unfinished(files, directory)
         raise
-    return Segment(number, path, descriptor, size_bytes, files.identity(descriptor))
+    # Under Wine, the descriptor of a renamed file no longer has the same identity as its path.
+    identity = files.identity(str(path) if platforms.IS_WINDOWS else descriptor)
+    return Segment(number, path, descriptor, size_bytes, identity)
 
 
 def drop_segments(files: Files, directory: Path, numbers: Iterable[int]) -> None:

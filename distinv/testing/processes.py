@@ -37,7 +37,6 @@ from attrs import evolve, frozen
 import distinv
 from distinv import sync
 from distinv._util.eventloop import require_running_clock
-from distinv._util.platforms import require_posix
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
@@ -156,7 +155,6 @@ class ServerProcesses:
             PluginError: The transport is unknown.
             ServerFailed: No port is free.
         """
-        require_posix()
         self.transport = transport
         _transport_factory(transport)
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"

@@ -13,6 +13,7 @@ from typing import Any
 import anyio
 from attrs import frozen
 
+from distinv._util import platforms
 from distinv._util.deprecation import deprecated_aliases
 from distinv.errors import DistinvError
 from distinv.testing.steering import FaultControl
@@ -131,7 +132,7 @@ class ServerProcess:
                 stdout=output,
                 stderr=log,
                 env=self._env,
-                start_new_session=True,  # Keep the terminal's Ctrl-C away from the server.
+                **platforms.OWN_PROCESS_GROUP,
             )
 
     async def start(self, timeout: float = TIMEOUT_S) -> None:
@@ -181,10 +182,12 @@ class ServerProcess:
 
     def pause(self) -> None:
         """Freeze the process with SIGSTOP. Do nothing if it has already exited."""
+        platforms.require_posix("pausing a server")
         self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
         """Resume a paused process with SIGCONT."""
+        platforms.require_posix("resuming a server")
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
@@ -225,13 +228,20 @@ class ServerProcess:
         if process is None:
             return None
         if timeout > 0 and process.poll() is None:
-            process.terminate()
-            self.resume()
+            self._request_stop(process)
             with anyio.move_on_after(timeout):
                 while process.poll() is None:
                     await anyio.sleep(_POLL_S)
         self.end()
         return process.returncode
+
+    def _request_stop(self, process: subprocess.Popen[bytes]) -> None:
+        if platforms.IS_WINDOWS:  # `terminate` is the same as `kill` there.
+            assert process.stdin is not None
+            process.stdin.close()  # See `distinv serve --until-stdin-closes`.
+        else:
+            process.terminate()
+            self.resume()
 
     def end(self) -> None:
         """Kill the process and wait for it to exit. This blocks briefly and needs no event loop."""

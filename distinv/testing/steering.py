@@ -24,6 +24,7 @@ import os
 from pathlib import Path
 from typing import Any
 
+from distinv._util import platforms
 from distinv._util.hosts import format_address
 from distinv.config import FaultSettings
 from distinv.transport.api import Address
@@ -110,7 +111,7 @@ class FaultControl:
         # Replace the file atomically, so that the transport never reads a partial write.
         fresh = self.path.with_name(f"{self.path.name}.new")
         fresh.write_text(text, "utf-8")
-        fresh.replace(self.path)
+        platforms.replace(fresh, self.path)
         self._settings = settings
 
 

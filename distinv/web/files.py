@@ -12,6 +12,7 @@ import anyio
 import msgspec
 from starlette.responses import Response
 
+from distinv._util import platforms
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import asking, respelled, respelled_report
 from distinv.files.text_options import (
@@ -164,7 +165,9 @@ async def export(call: Call, query: ExportOptions) -> Response:
     what = _one_of(call.name, "levels", "items", "report")
     with temporary_path(f"{what}.{query.format}") as path:
         await call.client.export(path, what=what, **query_arguments(query))
-        return StoredFile(path.open("rb")).download(path.name, EXPORT_MEDIA[query.format])
+        # The file is deleted while it is open.
+        file = open(path, "rb", opener=platforms.open_file)  # noqa: SIM115
+        return StoredFile(file).download(path.name, EXPORT_MEDIA[query.format])
 
 
 def _one_of(name: str, *known: str) -> Any:

@@ -14,6 +14,7 @@ from attrs import evolve
 from starlette.responses import Response, StreamingResponse
 
 from distinv._util.messages import set_text, text_of, with_paths
+from distinv._util.platforms import positional_io
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.plain_texts import keeping_messages
 
@@ -38,7 +39,7 @@ class StoredFile:
 
         async def parts() -> AsyncIterator[bytes]:
             for offset in range(0, self.size, _PART_BYTES):
-                yield os.pread(self.file.fileno(), _PART_BYTES, offset)
+                yield positional_io.pread(self.file.fileno(), _PART_BYTES, offset)
 
         headers = {
             "Cache-Control": "no-store",

@@ -72,7 +72,7 @@ def run(system, cluster, servers, key):
         where = "--cluster", cluster, "--servers", servers, "--key", "till.key"
         assert main([*command.split(), *where]) == 0, command
     if system == "win32":
-        assert main(["serve", "--cluster", cluster, "--data", "node"]) == 2
+        assert main(["torture"]) == 2
 
     async def in_memory():
         async with MemoryCluster(1) as shop, shop.client() as client:

@@ -55,4 +55,4 @@ async def test_client_works_on_windows_and_macos(system, python, tmp_path, quick
             await (await servers.leader()).kill()
             _, errors = client.communicate(b"\n", timeout=120)
     assert client.returncode == 0, errors.decode(errors="replace")
-    assert (b"only clients run on Windows" in errors) == (system == "win32")
+    assert (b"not supported on Windows" in errors) == (system == "win32")

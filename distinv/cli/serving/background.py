@@ -16,6 +16,8 @@ from contextlib import contextmanager, suppress
 from threading import Condition, Thread
 from typing import TextIO
 
+from distinv._util import platforms
+
 KEPT_LINES = 10_000
 """Maximum number of buffered lines (a few megabytes). Further lines are dropped and counted."""
 FLUSH_TIMEOUT_S = 5.0
@@ -28,7 +30,7 @@ class BackgroundWriter(io.TextIOBase):
     def __init__(self, stream: TextIO, kept_lines: int = KEPT_LINES) -> None:
         """Take over the file descriptor of `stream`. No other code may write to it afterwards."""
         self._descriptor = stream.fileno()
-        self._encoding = stream.encoding or "utf-8"
+        self._encoding = platforms.descriptor_encoding(stream)
         self._kept_lines = kept_lines
         self._changed = Condition()
         """Lock for all the state below. It is never held during a write."""

@@ -7,14 +7,13 @@ import gc
 import logging
 import os
 import signal
-import sys
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from distinv._util import platforms
 from distinv._util.hosts import format_address
-from distinv._util.platforms import require_posix
 from distinv.cli.cluster.limits import add_limits, with_limits
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
@@ -115,7 +114,6 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    require_posix()
     with output_in_background(), ExitStack() as stack:
         set_up_log(options)
         plugins: list[object] = []
@@ -136,8 +134,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
-    import anyio
-
+    from distinv.cli.serving.stopping import stop_signals
     from distinv.runtime.cluster import Cluster
     from distinv.transport.tcp_with_udp import open_udp_and_tcp
 
@@ -164,7 +161,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
         log=options.log,
     )
     # A signal that arrives during startup is queued until the server can be stopped.
-    with anyio.open_signal_receiver(*_stopping_signals()) as signals:
+    with stop_signals() as signals:
         async with cluster:
             _announce(options, "listening", cluster)
             async with background_tasks() as group:
@@ -179,30 +176,21 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
             _announce(options, "stopped", cluster)
 
 
-def _stopping_signals() -> list[signal.Signals]:
-    """Return the signals that stop the server, omitting SIGHUP if `nohup` has disabled it."""
-    ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    return [signal.SIGTERM, signal.SIGINT, *([] if ignored else [signal.SIGHUP])]
-
-
 async def _stop_on_signal(
     signals: AsyncIterator[signal.Signals], cluster: Cluster, group: TaskGroup
 ) -> None:
     async for number in signals:
         if not cluster.stopping:
             group.start_soon(cluster.stop)
-        elif number != signal.SIGHUP:  # SIGHUP arrives twice, from the shell and from the kernel.
+        elif number != platforms.HANGUP:  # SIGHUP arrives twice, from the shell and the kernel.
             os._exit(128 + number)  # A second signal forces an immediate exit.
 
 
 async def _stop_on_end_of_input(cluster: Cluster) -> None:
-    import anyio
+    from distinv.cli.serving.stopping import wait_for_end_of_input
 
-    while True:
-        await anyio.wait_readable(sys.stdin.fileno())
-        if not os.read(sys.stdin.fileno(), 4_096):
-            await cluster.stop()
-            return
+    await wait_for_end_of_input()
+    await cluster.stop()
 
 
 async def _announce_ready(options: argparse.Namespace, cluster: Cluster) -> None:

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import select
-import shlex
 import signal
-import subprocess
 import sys
 import time
 from contextlib import suppress
@@ -16,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import anyio
 
+from distinv._util import platforms
 from distinv.cli.options import background_tasks
 from distinv.cli.output import say
 from distinv.cli.serving.web import http_server, listen
@@ -61,7 +58,7 @@ async def serve_page(servers: ServerProcesses, random: Random) -> None:
         background_tasks() as tasks,
     ):
         app = make_app(client, stock=stock, hosts=LOOPBACK_HOSTS, direct=True)
-        server = http_server(app, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        server = http_server(app, signal.SIGINT, signal.SIGTERM, platforms.HANGUP)
         try:
             listening = listen("127.0.0.1:8080")
         except ConfigError:
@@ -79,7 +76,7 @@ async def serve_page(servers: ServerProcesses, random: Random) -> None:
 
 async def stay(servers: ServerProcesses, random: Random, skus: list[str]) -> None:
     """Keep trading in items that exist, and explain how to connect."""
-    where = shlex.join(servers.client_arguments)
+    where = platforms.command_line(servers.client_arguments)
     processes = ", ".join([f"{server.name} is pid {server.pid}" for server in servers.servers])
     for sku in skus:
         await servers.watcher.set_reorder_point(sku, _REORDER_POINT, timeout=30)
@@ -130,8 +127,7 @@ async def _trade(servers: ServerProcesses, random: Random, skus: list[str]) -> N
 
 def _command_line(*arguments: str) -> str:
     """Return a `distinv` command that also works without activating the virtual environment."""
-    join = subprocess.list2cmdline if os.name == "nt" else shlex.join
-    return join([sys.executable, "-m", "distinv", *arguments])
+    return platforms.command_line([sys.executable, "-m", "distinv", *arguments])
 
 
 async def _follow_input(servers: ServerProcesses) -> None:
@@ -180,6 +176,7 @@ async def _read_input() -> bytes:
     with suppress(OSError):
         while sys.stdin is not None:
             await anyio.sleep(_POLL_S)
-            if select.select([sys.stdin], [], [], 0)[0]:
-                return os.read(sys.stdin.fileno(), 1024)
+            typed = platforms.poll_input()
+            if typed is not None:
+                return typed
     return b""

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from distinv._util import platforms
 from distinv.cli.options import (
     Commands,
     add_backend,
@@ -155,6 +156,7 @@ def _servers(text: str) -> int:
 def run(options: argparse.Namespace) -> int:
     if options.check is not None:
         return _check(options)
+    platforms.require_posix("`distinv torture`")
     from distinv.testing.torture.campaign import run_campaign
     from distinv.testing.torture.report import campaign_report, describe_campaign
 

@@ -6,7 +6,6 @@ import csv
 import json
 import os
 import re
-import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -87,10 +86,9 @@ def replacing(path: Path) -> Iterator[Path]:
 
 def _sync_rename(directory: Path) -> None:
     """Keep a power failure from bringing back the old file, where the system allows that."""
-    if sys.platform != "win32":
-        # Write-only directories and some network drives cannot be synced, but the file is complete.
-        with suppress(OSError):
-            sync_path(directory)
+    # Write-only directories and some network drives cannot be synced, but the file is complete.
+    with suppress(OSError):
+        sync_path(directory)
 
 
 def write_rows(

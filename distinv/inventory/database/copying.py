@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from distinv._util import platforms
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError, StoreDamaged
@@ -28,7 +29,14 @@ An attempt fails if the server installs a snapshot during the copy, which is rar
 """
 _READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR | 33 << 8)
 """SQLite's codes for a failed read. The second is SQLITE_IOERR_CORRUPTFS, which 3.34 added."""
-_NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
+_NO_LINKS = (
+    platforms.NO_HARD_LINKS,
+    errno.EACCES,
+    errno.EMLINK,
+    errno.ENOSYS,
+    errno.EOPNOTSUPP,
+    errno.ENOTSUP,
+)
 """Error numbers that mean that hard links are unsupported or forbidden."""
 
 

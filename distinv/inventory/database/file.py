@@ -18,17 +18,14 @@ from shlex import quote
 from threading import Lock
 from typing import NamedTuple, NoReturn
 
+from distinv._util import platforms
 from distinv._util.durable import sync_descriptor, sync_path
-from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader, open_second
 from distinv.inventory.database.wal_guard import WalGuard
-
-if sys.platform != "win32":
-    import fcntl
 
 _ROUNDS = 4
 """Maximum number of passes in one checkpoint.
@@ -80,14 +77,13 @@ class FileLock:
 
     def __init__(self, path: str) -> None:
         """Acquire the lock. Raises StorageError if it is taken or locking is unsupported."""
-        require_posix()
         lock = Path(f"{path}.lock")
         try:
-            self._descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            self._descriptor = platforms.open_file(lock, os.O_RDWR | os.O_CREAT, 0o644)
         except OSError as error:
             raise StorageError(f"the store {path} cannot be opened: {error}") from error
         try:
-            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            platforms.lock_file(self._descriptor)
         except OSError as error:
             os.close(self._descriptor)
             if isinstance(error, BlockingIOError):
@@ -161,7 +157,7 @@ class StoreFile:
         short-lived one could miss write errors, and closing it would release SQLite's locks.
         """
         try:
-            self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
+            self._descriptor = platforms.open_file(self.path, platforms.SYNC_ACCESS)
             self._store = _OpenFile(self.path, self._given_path, os.fstat(self._descriptor))
             self._watch_wal(self._descriptor)
             sync_directory(Path(self.path).parent)
@@ -169,12 +165,14 @@ class StoreFile:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
 
     def _watch_wal(self, store: int) -> None:
+        if platforms.IS_WINDOWS:
+            return  # Windows lets no program delete or rename the files that SQLite has open.
         real_path = os.path.realpath(self.path)  # SQLite follows symbolic links.
         wal = f"{real_path}-wal"
         shared_memory = f"{real_path}-shm"
         if not os.path.exists(shared_memory):
             return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
-        self._shared_memory = os.open(shared_memory, os.O_RDONLY | os.O_CLOEXEC)
+        self._shared_memory = platforms.open_file(shared_memory, os.O_RDONLY)
         self._guard = WalGuard(store, self._shared_memory)
         given_path = _link_target(self._given_path)
         self._wal_files = (
@@ -386,7 +384,7 @@ def replace_store(new: Path, path: str) -> None:
     file.
     """
     target = Path(path + _INSTALL)
-    os.replace(new, target)
+    platforms.replace(new, target)
     sync_directory(target.parent)
     if new.parent != target.parent:
         sync_directory(new.parent)
@@ -413,7 +411,7 @@ def finish_install(path: str) -> None:
     for suffix in _SIDECAR_SUFFIXES:
         Path(path + suffix).unlink(missing_ok=True)
     sync_directory(new.parent)
-    os.replace(new, path)
+    platforms.replace(new, Path(path))
     sync_directory(new.parent)
 
 
@@ -437,4 +435,4 @@ def start_writeback(descriptor: int, offset: int, size: int) -> None:
 
 def sync_directory(path: Path) -> None:
     """Sync a directory's entries to disk. Raises OSError."""
-    sync_path(path, os.O_DIRECTORY)
+    sync_path(path, platforms.ONLY_DIRECTORY)

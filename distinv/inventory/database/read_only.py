@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import os
 import sqlite3
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
+from distinv._util import platforms
 from distinv._util.reading import copy_file
 from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
@@ -85,7 +85,7 @@ def _opened(store: Path, has_log: bool) -> Iterator[Database]:
         if not has_log or _is_in_use(store):
             # Without a WAL file, there is no writer.
             database = _open(store, immutable=not has_log)
-        elif sys.platform == "win32" or os.geteuid() in (0, store.stat().st_uid):
+        elif platforms.user_id() in (0, store.stat().st_uid):
             # SQLite creates the -shm file and, when run as root, assigns it to the store's owner. A
             # file owned by any other user would lock the server out.
             with suppress(StorageError):

@@ -20,6 +20,8 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Protocol
 
+from distinv._util import platforms
+from distinv._util.platforms import positional_io
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
@@ -71,7 +73,7 @@ class SnapshotFile:
         self.path = path
         self.head = head
         try:
-            self._descriptor: int | None = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+            self._descriptor: int | None = platforms.open_file(path, os.O_RDONLY)
         except OSError as error:
             raise StorageError(f"the snapshot {path} cannot be read: {error}") from error
 
@@ -83,7 +85,7 @@ class SnapshotFile:
         if self._descriptor is None:
             raise StorageError(f"the snapshot {self.path} is closed")
         try:
-            return os.pread(self._descriptor, size, offset)
+            return positional_io.pread(self._descriptor, size, offset)
         except OSError as error:
             raise StorageError(f"the snapshot {self.path} cannot be read: {error}") from error
 
@@ -134,7 +136,7 @@ def write_snapshot(store: str, path: Path) -> SnapshotFile:
             with closing(open_reader(str(part), immutable=True)) as database:
                 state = read_state(database)
             head = _head(state, *_measure(part))
-            os.replace(part, path)
+            platforms.replace(part, path)
         except BaseException:
             part.unlink(missing_ok=True)
             raise

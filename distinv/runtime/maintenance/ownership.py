@@ -13,6 +13,7 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from distinv._util import platforms
 from distinv._util.durable import sync_descriptor
 from distinv.runtime.snapshots import STORE_FILE
 
@@ -37,7 +38,7 @@ def give(path: Path, *, like: Path) -> None:
     """
     with suppress(OSError):
         owner = like.stat()
-        if owner.st_uid == 0 or os.geteuid() != 0:
+        if owner.st_uid == 0 or platforms.user_id() != 0:
             return
         is_shared = owner.st_mode & stat.S_ISVTX
         if not is_shared:
@@ -68,6 +69,8 @@ def keep_owner(old: Path, made: Path) -> None:
     Otherwise, running the command as root would create files that the server cannot open. Each new
     file gets at most the permissions of its old version and of the old store file.
     """
+    if platforms.IS_WINDOWS:
+        return  # Windows has access control lists instead of owner ids and modes.
     owner = old.stat()
     store = old / STORE_FILE
     file_mode_max = store.stat().st_mode if store.exists() else 0o777
@@ -76,9 +79,9 @@ def keep_owner(old: Path, made: Path) -> None:
         old_version = old / path.relative_to(made)
         model = old_version if old_version.exists() else path
         mode = model.stat().st_mode & mode_max
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = platforms.open_file(path, os.O_RDONLY)
         try:
-            if os.geteuid() == 0:
+            if platforms.user_id() == 0:
                 os.fchown(descriptor, owner.st_uid, owner.st_gid)
             os.fchmod(descriptor, stat.S_IMODE(mode))
             sync_descriptor(descriptor)

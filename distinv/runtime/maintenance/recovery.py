@@ -16,6 +16,7 @@ from pathlib import Path
 
 from attrs import evolve
 
+from distinv._util import platforms
 from distinv._util.progress import tracked
 from distinv._util.reading import copy_file
 from distinv._util.scratch import scratch_dir
@@ -103,6 +104,7 @@ def recover(data_dir: Path) -> BackupInfo:
     `….before-recovery`. Calling this again resumes an interrupted recovery. Raises StorageError or
     ConfigError.
     """
+    platforms.require_posix("recovery")  # Windows cannot rename a directory while it is locked.
     with reporting_os_errors(data_dir):
         data_dir = not_mounted(resolved(data_dir))
         old_dir = _old_dir(data_dir)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from attrs import evolve
 
+from distinv._util import platforms
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError
 from distinv.inventory.database.file import sync_directory
@@ -75,7 +76,7 @@ def restore(
                 keep_owner(data_dir, folder / "made")
             give(folder / "made", like=data_dir.parent)
             try:
-                (folder / "made").rename(data_dir)  # This also replaces an empty directory.
+                platforms.rename_directory(folder / "made", data_dir)
             except OSError:
                 if data_dir.exists() and any(data_dir.iterdir()):
                     raise ConfigError(taken) from None

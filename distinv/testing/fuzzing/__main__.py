@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from pathlib import Path
 
+from distinv._util import platforms
+
 
 def _at_least(least: int) -> Callable[[str], int]:
     def convert(text: str) -> int:
@@ -73,6 +75,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the fuzzer and return the exit status, 1 on failure. Usage errors raise SystemExit(2)."""
     parser = make_parser()
     options = parser.parse_args(arguments)
+    if platforms.IS_WINDOWS:
+        parser.error("the fuzzer is not supported on Windows; use Linux")
     if options.atheris:
         if options.target == "all":
             parser.error("--atheris requires a single target: pass --target NAME")

@@ -20,6 +20,7 @@ import anyio
 import anyio.to_thread
 
 import distinv.testing.log_services.watchdog as watchdog
+from distinv._util import platforms
 from distinv.errors import ConfigError
 from distinv.testing.ports import PORTS
 from distinv.testing.server_process import ServerFailed
@@ -49,6 +50,7 @@ class LogService(ABC):
     _how_to_install: ClassVar[str]
 
     def __init__(self, nodes: int) -> None:
+        platforms.require_posix("starting a temporary log service")
         program = self.find_program()
         if program is None:
             raise ConfigError(self._how_to_install)

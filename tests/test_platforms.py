@@ -1,0 +1,89 @@
+"""Windows support, as far as it can be tested on Linux. See also `tools/check_windows`."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+from pathlib import Path
+
+import pytest
+
+import distinv
+from distinv._util import platforms
+from distinv.cli.serving.stopping import stop_signals
+from distinv.errors import ConfigError
+from distinv.runtime.maintenance.recovery import recover
+
+PACKAGE = Path(distinv.__file__).parent
+POSIX_ONLY = re.compile(
+    r"os\.(?:O_CLOEXEC|O_DIRECTORY|O_NOFOLLOW|pread|pwrite|gete?uid|kill|f?chown|fchmod|fork)\b"
+    r"|signal\.SIG(?!INT|TERM|_)\w+|fcntl\.flock|import fcntl|open_signal_receiver"
+)
+LINUX_TOOLS = ("testing/torture/", "testing/fuzzing/", "testing/log_services/")
+GUARDED = {
+    "_util/durable.py": {"import fcntl"},
+    "cli/cluster/keys.py": {"os.fchmod"},
+    "cli/serving/stopping.py": {"open_signal_receiver"},
+    "files/parsing/workbook.py": {"signal.SIGXCPU"},
+    "inventory/database/wal_guard.py": {"import fcntl"},
+    "runtime/maintenance/ownership.py": {"os.chown", "os.fchown", "os.fchmod"},
+    "testing/conformance/storage_fixtures.py": {"os.fork", "os.kill", "signal.SIGKILL"},
+    "testing/server_process.py": {"signal.SIGSTOP", "signal.SIGCONT"},
+}
+"""Uses that Windows never reaches."""
+
+
+@pytest.fixture
+def like_windows(monkeypatch):
+    monkeypatch.setattr(platforms, "IS_WINDOWS", True)
+
+
+def test_posix_only_names_are_in_platforms_or_guarded():
+    found = {}
+    for path in PACKAGE.rglob("*.py"):
+        name = path.relative_to(PACKAGE).as_posix()
+        uses = set(POSIX_ONLY.findall(path.read_text("utf-8")))
+        if uses and not name.startswith(("_util/platforms.py", *LINUX_TOOLS)):
+            found[name] = uses
+    assert found == GUARDED
+
+
+def test_seeking_io_keeps_the_file_position(tmp_path):
+    seeking = platforms.SeekingIO()
+    with (tmp_path / "file").open("w+b", buffering=0) as file:
+        file.write(b"abc")
+        assert seeking.pwrite(file.fileno(), b"z", 4) == 1
+        assert seeking.pread(file.fileno(), 10, 1) == b"bc\0z"
+        assert file.tell() == 3
+
+
+@pytest.mark.parametrize(("is_windows", "tries"), [(False, 1), (True, 21)])
+def test_replace_retries_a_busy_file_only_on_windows(is_windows, tries, tmp_path, monkeypatch):
+    calls = []
+
+    def busy(source, target):
+        calls.append(source)
+        raise PermissionError
+
+    monkeypatch.setattr(platforms, "IS_WINDOWS", is_windows)
+    monkeypatch.setattr(platforms, "_REPLACE_PAUSE_S", 0)
+    monkeypatch.setattr(os, "replace", busy)
+    with pytest.raises(PermissionError):
+        platforms.replace(tmp_path / "new", tmp_path / "old")
+    assert len(calls) == tries
+
+
+def test_recover_on_windows_is_refused_before_any_change(like_windows, tmp_path):
+    with pytest.raises(ConfigError, match="not supported on Windows"):
+        recover(tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.anyio
+async def test_stop_signals_on_windows_queues_ctrl_c_and_restores_the_handler(like_windows):
+    previous = signal.getsignal(signal.SIGINT)
+    with stop_signals() as signals:
+        signal.raise_signal(signal.SIGINT)
+        assert await anext(signals) is signal.SIGINT
+    assert signal.getsignal(signal.SIGINT) is previous
