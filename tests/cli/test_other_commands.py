@@ -89,7 +89,7 @@ def test_simulate_runs_many_seeds(distinv: CommandLine) -> None:
         (("serve",), "--data"),
         (("sing",), "invalid choice: 'sing'; see `distinv --help`"),
         (("stauts",), "invalid choice: 'stauts'; did you mean status?"),
-        ((), "COMMAND"),
+        (("help", "nonsense"), "invalid choice"),
     ],
 )
 def test_usage_errors_exit_with_status_2(
