@@ -553,7 +553,9 @@ def list_uncounted(
         limit: Maximum number of levels in the page, up to 1,000.
         since: Also leave out the levels that were counted at or after this time, in an open or
             applied stocktake or by `set_on_hand` with the reason "count". Use it if several
-            stocktakes share a location.
+            stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
+            without a variance and archived counts qualify too. Counts that were applied before
+            release 0.3 have no time, so their levels are listed.
         **options: See `ReadOptions`.
 
     Raises:

@@ -905,6 +905,18 @@ class BlockingInventory:
         reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
         leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
+        An `execute` may have added more of a SKU than it shipped, for example 10 received and 2
+        shipped. Unless it was an exchange, `lines` then refer to the 10. Pass the reason "returned" to
+        take back the 2.
+
+        Reversing a return undoes it. You can reverse that undo too, until the sale is archived. If the
+        return or the undo shared an `execute` with other movements, the undo can only be reversed in
+        full. If such a return was undone in several steps, reverse the newest step first.
+
+        From protocol 5 on, reversing a count does not read ordinary sales, returns or their
+        corrections. It can still need too much history if several hundred late sales were dated before
+        the count, or if you restore a count long after reversing it.
+
         Args:
             seq: The receipt or the seq of the command to reverse.
             lines: Positive quantities to reverse, or None for all that remain.
@@ -994,6 +1006,17 @@ class BlockingInventory:
         If too much has been booked since `occurred_at` for one command, the method sends the lines in
         parts, each with its own `timeout`. With `add`, that requires an `idempotency_key`. Repeating
         such a call counts nothing twice. Inside `execute`, the lines are never split.
+
+        If the client has the right `read`, it checks for unknown items, too many SKUs and additions to
+        superseded lines before it records any part. `resolve` raises `OutcomeUnknown` until all parts
+        are recorded, and then returns the last part's receipt. A server before release 0.5 would report
+        success after the first part, so finish a rolling upgrade before you send such a call with a
+        key. With a key, a watch shows the first line of each split with the reason "split sheet" and a
+        fingerprint.
+
+        With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
+        unknown or superseded, or if the cluster is still at protocol 4. A warning is logged if the item
+        moved between two shelves, unless they were counted in order within five minutes.
 
         Args:
             count: The stocktake or its id.
@@ -1794,7 +1817,9 @@ class BlockingInventory:
             limit: Maximum number of levels in the page, up to 1,000.
             since: Also leave out the levels that were counted at or after this time, in an open or
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
-                stocktakes share a location.
+                stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
+                without a variance and archived counts qualify too. Counts that were applied before
+                release 0.3 have no time, so their levels are listed.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1832,7 +1857,9 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             since: Also leave out the levels that were counted at or after this time, in an open or
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
-                stocktakes share a location.
+                stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
+                without a variance and archived counts qualify too. Counts that were applied before
+                release 0.3 have no time, so their levels are listed.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:

@@ -249,6 +249,18 @@ def reverse(
     reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
     leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
+    An `execute` may have added more of a SKU than it shipped, for example 10 received and 2
+    shipped. Unless it was an exchange, `lines` then refer to the 10. Pass the reason "returned" to
+    take back the 2.
+
+    Reversing a return undoes it. You can reverse that undo too, until the sale is archived. If the
+    return or the undo shared an `execute` with other movements, the undo can only be reversed in
+    full. If such a return was undone in several steps, reverse the newest step first.
+
+    From protocol 5 on, reversing a count does not read ordinary sales, returns or their
+    corrections. It can still need too much history if several hundred late sales were dated before
+    the count, or if you restore a count long after reversing it.
+
     Args:
         seq: The receipt or the seq of the command to reverse.
         lines: Positive quantities to reverse, or None for all that remain.

@@ -3,6 +3,15 @@
 No heading proves what a date means, so the import never uses one on its own. It asks only if the
 inventory's figures suggest that booking the lines as of now is wrong. In doubt it warns, because a
 question would stop a nightly job that is right.
+
+For a sheet, the import asks if most figures of the changed levels equal the books at their time.
+For dates under a week old, it is enough that more figures equal those books than the present ones.
+The check reads about 1,000 ledger entries for every 500 levels, and at most 10,000, or 1,000 for
+older dates. It also reads the history of up to 20 more levels. See `sheets`.
+
+For movements, the import asks if at least half of the later counts found a variance that could
+contain the lines, and fewer found none. It does not ask if another column dates the lines after the
+counts. Lines that only state the day of the count need closer agreement. See `movements`.
 """
 
 from __future__ import annotations
