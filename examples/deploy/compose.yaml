@@ -8,6 +8,7 @@ x-common: &common
   environment: &environment
     DISTINV_CLUSTER: shop
     DISTINV_KEY: /run/secrets/key
+    TZ: UTC  # Set your shop's time zone, such as Europe/Berlin.
   restart: unless-stopped
   read_only: true
   tmpfs: [/tmp]

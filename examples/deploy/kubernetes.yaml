@@ -154,7 +154,9 @@ spec:
             - --bind=0.0.0.0:8080
             - --discovery=dns:distinv
             - --log-format=json
-          env:  # The page saves the layouts of uploaded files here.
+          env:
+            - {name: TZ, value: UTC}  # Set your shop's time zone, such as Europe/Berlin.
+            # The page saves the layouts of uploaded files here.
             - {name: XDG_CONFIG_HOME, value: /data}
           ports:
             - {name: http, containerPort: 8080}
