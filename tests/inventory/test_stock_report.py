@@ -242,16 +242,21 @@ def test_deleted_level_without_stock_keeps_its_unit(shop, report, deletion):
 
 
 @pytest.mark.parametrize("shop", [2], indirect=True)
-def test_unit_that_was_not_kept_is_not_guessed(shop, report):
+@pytest.mark.parametrize("change", [calls.delete_item("A"), calls.put_item("A", scale=3)])
+def test_unit_that_was_not_kept_is_not_guessed(shop, report, change):
     shop.put_item("A", unit="kg", scale=1)
-    shop.receive({"A": 15})
+    delivery = shop.receive({"A": 15})
     sale = shop.purchase({"A": 15})
-    shop.delete_item("A")
+    shop.execute([change])
+    rows = [{"sku": "A", "unit": "kg", "opening": 1.5, "sold": 1.5}]
+    assert report(since=sale.seq) == report(since=sale.seq, until=sale.seq) == rows
     shop.use_protocol(5)
     shop.receive({"B": 1})
+    assert report(since=sale.seq, until=sale.seq) == rows
+    assert report(until=sale.seq)[0]["sold"] == 1.5
+    list(shop.archive(delivery.seq))
     with pytest.raises(InvalidRequest, match="cannot tell which unit 'A' had"):
         report(since=sale.seq, until=sale.seq)
-    assert report(until=sale.seq)[0]["sold"] == 1.5
 
 
 def test_period_can_start_and_end_on_either_side_of_a_restore(shop, report):

@@ -12,6 +12,8 @@ from collections.abc import AsyncIterator, Iterator
 from datetime import datetime
 from functools import partial
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message
 from distinv._util.times import format_short_time
 from distinv.api import paging, query_builders
@@ -23,6 +25,7 @@ from distinv.files.export.accounts import Account, Column, ReportRow
 from distinv.files.export.cancellations import Cancellations
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind
+from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import (
     HistoryRow,
     LevelListQuery,
@@ -128,6 +131,21 @@ async def _past_levels(backend: Backend, query: PastLevelListQuery) -> PastLevel
     return page
 
 
+def _without_doubtful_unit(item: ItemRow) -> ItemRow:
+    """An item of `PastLevels` has a version only if its unit and scale may be later ones."""
+    return replace(item, unit="") if item.version else item
+
+
+def _unit_unknown(sku: str) -> InvalidRequest:
+    return InvalidRequest(
+        Message(
+            "cannot tell which unit {sku!r} had at the start of the period; upgrade any "
+            "servers older than release 0.5, or choose a period that starts later",
+            sku=sku,
+        )
+    )
+
+
 def _history_changed() -> Unavailable:
     return Unavailable(
         Message("the history was archived or restored during the export; export again")
@@ -159,7 +177,7 @@ class _Reader:
             query = query_builders.past_stock(seq, after, with_items=True)
             page, items = await self._backend.query(query)
             for item in items:
-                self.accounts[item.sku].describe(item)
+                self.accounts[item.sku].describe(_without_doubtful_unit(item))
             for level in page:
                 self.accounts[level.sku].add(level.location, column, level.on_hand)
             if (after := page.next) is None:
@@ -169,16 +187,24 @@ class _Reader:
         """Read the ledger in step with the raw history, which alone shows changes of unit."""
         listing = partial(query_builders.ledger, since=opening_seq + 1, until=closing_seq)
         entries = paging.rows(self._backend, listing)
-        limit = min(paging.PAGE_ROWS, closing_seq - opening_seq)
-        position = opening_seq, 0
-        while position < (closing_seq, 0):
+        async for row in self._history(opening_seq, closing_seq):
+            await self._add_command(row, entries)
+
+    def _history(self, after_seq: int, last_seq: int) -> AsyncIterator[HistoryRow]:
+        limit = min(paging.PAGE_ROWS, last_seq - after_seq)
+        position = after_seq, 0
+
+        async def more() -> list[HistoryRow] | None:
+            nonlocal position
+            if position >= (last_seq, 0):
+                return None
             history = await self._backend.query(query_builders.history(position, limit))
-            if history.archived_to or history.lost or history.seq < closing_seq:
+            if history.archived_to or history.lost or history.seq < last_seq:
                 raise _history_changed()
-            for row in history.rows:
-                if row.seq <= closing_seq:
-                    await self._add_command(row, entries)
             position = history.end
+            return [row for row in history.rows if row.seq <= last_seq]
+
+        return paging.AsyncStream(more)
 
     async def _add_command(self, row: HistoryRow, entries: AsyncIterator[LedgerEntry]) -> None:
         cancellations = Cancellations(self._backend, row)
@@ -213,6 +239,10 @@ class _Reader:
         for sku, account in self.accounts.items():
             if account.lacks_unit():
                 await self._find_unit(sku, opening_seq)
+        await self._find_units_in_history(opening_seq)
+        for sku, account in self.accounts.items():
+            if account.lacks_unit():
+                raise _unit_unknown(sku)
             if not account.adds_up():
                 raise Unavailable(
                     Message(
@@ -230,13 +260,18 @@ class _Reader:
         page = await _past_levels(self._backend, query)
         for item in page.items:
             if item.sku == sku:
-                account.describe_start(item)
-        if account.lacks_unit():
-            raise InvalidRequest(
-                Message(
-                    "cannot tell which unit {sku!r} had at the start of the period; upgrade any "
-                    "servers older than release 0.5, or start the period before the item was "
-                    "created",
-                    sku=sku,
-                )
-            )
+                account.describe_start(_without_doubtful_unit(item))
+
+    async def _find_units_in_history(self, opening_seq: int) -> None:
+        """Take the units that the server cannot tell from the commands before the period."""
+        skus = {sku for sku, account in self.accounts.items() if account.lacks_unit()}
+        if not skus:
+            return
+        start = await self._backend.query(query_builders.history((0, 0), 1))
+        latest: dict[str, ItemRow] = {}
+        async for row in self._history(start.archived_to, opening_seq):
+            for effect in effects_of(row):
+                if effect.item is not None and effect.item.sku in skus:
+                    latest[effect.item.sku] = effect.item
+        for sku, item in latest.items():
+            self.accounts[sku].describe_start(item)

@@ -189,13 +189,23 @@ class Past:
         return {sku: item} if item.unit else {}
 
     def _item(self, sku: str) -> ItemRow:
-        """Return the item's latest name, with the unit and scale that it had at the position."""
+        """Return the item's latest name, with the unit and scale that it had at the position.
+
+        The version is 0, unless the unit and scale may be those of a later seq.
+        """
         self._cost += 2 * _LOOKUP_COST
         unknown = ItemRow(sku, "", "", 0, {}, False, 0)
         now, former = self._tables.find_item(sku), self._ledger.former_item(sku, self._position[0])
         then = former or now or unknown
         name = then.name or (now or unknown).name
-        return msgspec.structs.replace(unknown, name=name, unit=then.unit, scale=then.scale)
+        version = 0 if self._knows_unit(now.version if now else self._last_seq) else self._last_seq
+        return ItemRow(sku, name, then.unit, then.scale, {}, False, version)
+
+    def _knows_unit(self, changed_seq: int) -> bool:
+        """Protocols 1 and 2, which had no indexes, did not record an item's former units either."""
+        seq, _ = self._position
+        index = self._ledger.index
+        return changed_seq <= seq or (index is not None and index.indexed_after <= seq)
 
     # --- searching ----------------------------------------------------------------------------
 
