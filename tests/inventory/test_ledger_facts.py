@@ -14,6 +14,7 @@ from distinv.api.watching import Watch
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import ledger_facts, ledger_references
+from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 
 
@@ -139,9 +140,36 @@ def test_reversal_keeps_its_own_reference_and_inherits_by_level():
     assert found == [("C", -1), ("A", -4), ("B", -7)]
 
 
-def test_cached_reference_finds_later_undos(monkeypatch):
-    monkeypatch.setattr(ledger_references, "_MANY_COMMANDS", 1)
-    monkeypatch.setattr(ledger_references, "_SCANNED_BYTES_MAX", 300)
+def test_page_of_a_frequent_reference_reads_little_of_its_index(monkeypatch):
+    history = stocked()
+    seqs = [history.run(receive(1, reference="till")) for _ in range(600)]
+    undo = history.run(reverse(seqs[0]))
+    for _ in range(250):
+        history.run(receive(1, note="x" * 150))
+    read = []
+    search = LedgerTable.seqs_of_reference
+
+    def counted(*arguments, **options):
+        for seq in search(*arguments, **options):
+            read.append(seq)
+            yield seq
+
+    monkeypatch.setattr(LedgerTable, "seqs_of_reference", counted)
+    page = history.read(query_builders.ledger(reference="till", limit=2, newest_first=True))
+    assert [entry.seq for entry in page] == [undo, seqs[-1]]
+    assert len(read) < 200
+
+
+def test_only_the_first_subscriber_pays_for_facts(monkeypatch):
+    history = stocked()
+    history.run(reverse(history.run(sell(3))))
+    first = to_json(watched(history))
+    monkeypatch.delattr(ledger_facts, "Tracer")
+    assert to_json(watched(history)) == to_json(ledger(history)) == first
+
+
+def test_frequent_reference_finds_later_undos(monkeypatch):
+    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
     history = stocked()
     for _ in range(8):
         history.run(reverse(history.run(receive(2, reference="other"))))
@@ -156,6 +184,7 @@ def test_undo_of_archived_command_has_unknown_cause():
     sale = history.run(sell(3))
     history.run(reverse(sale))
     assert total(ledger(history, since=sale)) == {}
+    watched(history)
     history.run(history.archiving(sale))
     (entry,) = ledger(history)
     assert (entry.reverses, entry.breakdown) == (sale, {"unknown": 3})
@@ -216,9 +245,9 @@ def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
 @pytest.mark.parametrize("seed", range(10))
 def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
-    monkeypatch.setattr(ledger_references, "_MANY_COMMANDS", 1 + 5 * seed)
+    monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 3)
     monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1 + seed)
-    monkeypatch.setattr(ledger_references, "_SCANNED_BYTES_MAX", 3_000)
+    monkeypatch.setattr(ledger_references, "_SKIPPED_SEQS_MAX", 2)
     random = Random(seed)
     history = stocked()
     seqs = [history.run(sell(9))]
@@ -254,3 +283,4 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
     of_reference = [entry for entry in entries if entry.reference == "A"]
     assert ledger(history, reference="A") == of_reference
     assert ledger(history, reference="A", limit=3) == of_reference
+    assert ledger(history, reference="A", limit=2, newest_first=True) == of_reference[::-1]

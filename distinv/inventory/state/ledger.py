@@ -22,6 +22,7 @@ from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
 from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
+from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import Skip
 from distinv.inventory.state.tables import Tables
@@ -192,8 +193,12 @@ def _records(
     reader, newest_first = tables.ledger.reader, query.newest_first
     if first > last:
         return iter(())
-    if query.reference is not None:
-        search = tables.ledger.seqs_of_reference if facts is None else facts.references.seqs
-        candidates = search(query.reference, first, last, newest_first=newest_first)
-        return filter(None, map(reader.record, candidates))
-    return reader.records(first, last, newest_first=newest_first)
+    if query.reference is None:
+        return reader.records(first, last, newest_first=newest_first)
+    if facts is None:
+        ledger = tables.ledger
+        seqs = ledger.seqs_of_reference(query.reference, first, last, newest_first=newest_first)
+    else:
+        search = ReferenceSearch(tables, query.reference)
+        seqs = search.seqs(first, last, query.limit, newest_first=newest_first)
+    return filter(None, map(reader.record, seqs))

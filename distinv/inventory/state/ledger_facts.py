@@ -31,14 +31,16 @@ from distinv.inventory.protocol.queries import (
     row_checksum,
 )
 from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
-from distinv.inventory.state.ledger_references import References
 from distinv.inventory.state.ledger_reversals import Tracer
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])
 KINDS_WITH_FACTS = frozenset(KIND_NAMES[kind] for kind in [*sorted(_KINDS), Kind.ALREADY_COUNTED])
 
+_CACHED_BYTES = 16 << 20
+_ENTRY_BYTES = 300
 _ROW_BYTES = 50
 _HISTORY_ENTRIES_MAX = 5_000
 """Number of explained entries after which a page of history ends, to bound its cost."""
@@ -47,10 +49,22 @@ _HISTORY_ENTRIES_MAX = 5_000
 class LedgerFacts:
     def __init__(self, tables: Tables) -> None:
         self._outlines = Outlines(tables)
-        self.references = References(tables, self._outlines)
+        self._tables = tables
+        self._commands: SizedCache[tuple[int, int], CommandFacts] = SizedCache(_CACHED_BYTES)
+        """Facts of recently watched commands, so that only the first subscriber pays for them."""
+
+    def _key(self, seq: int) -> tuple[int, int]:
+        """Return a command's cache key. Archiving an original changes its reversals' facts."""
+        return seq, self._tables.ledger.horizon.seq
 
     def of(self, row: LedgerRow, number: int) -> EntryFacts | None:
         """Return the facts of an entry, given its index among the entries of its command."""
+        cached = self._commands.get(self._key(row.seq))
+        if cached is not None:
+            return cached.entries[number]
+        return self._derive(row, number)
+
+    def _derive(self, row: LedgerRow, number: int) -> EntryFacts | None:
         if row.kind not in KINDS_WITH_FACTS:
             return None
         if row.kind == "set_on_hand" and (row.reason != COUNT or row.occurred_at_us is None):
@@ -103,13 +117,19 @@ class LedgerFacts:
         return HistoryWithFacts(**asdict(history), facts=tuple(commands))
 
     def _of_command(self, row: HistoryRow) -> CommandFacts | None:
+        cached = self._commands.get(self._key(row.seq))
+        if cached is not None:
+            return cached if any(cached.entries) else None
         try:
             record = Record(row.seq, row.time_us, row.actor, decode_effects(row.seq, row.body))
             entries = reporting_work(ledger_rows(record))
-            facts = tuple([self.of(entry, number) for number, entry in enumerate(entries)])
+            facts = tuple([self._derive(entry, number) for number, entry in enumerate(entries)])
         except StoreDamaged:
             return None  # Damage to an old command must not stop those who follow the stock.
-        return CommandFacts(row.seq, facts) if any(facts) else None
+        command = CommandFacts(row.seq, facts)
+        size_bytes = min(_ENTRY_BYTES * len(facts), _CACHED_BYTES // 2)
+        self._commands.put(self._key(row.seq), command, size_bytes)
+        return command if any(facts) else None
 
 
 def _shortened(history: History, length: int) -> History:

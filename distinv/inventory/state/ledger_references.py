@@ -1,159 +1,128 @@
 """Finding the commands with a reference, including the reversals that only inherit it.
 
-The reference index lacks those reversals, so they are found through the commands that they reverse.
-These can be of any age. A reference with many commands is therefore searched once and then cached.
+The reference index lacks those reversals. The reversal tables link them to their originals, which
+can be of any age. A search follows these links from the smaller side: forwards from all commands
+with the reference, or backwards from the reversals in the range of seqs that a page covers.
 """
 
 from __future__ import annotations
 
-from array import array
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import NamedTuple
 
 from distinv._util.work import report_work
 from distinv.inventory.database.table import Table
-from distinv.inventory.protocol.history import Kind
-from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_outlines import Outlines, has_kind
+from distinv.inventory.state.ledger_reversals import DEPTH_MAX
 from distinv.inventory.state.tables import Tables
 
-_CACHED_BYTES = 16 << 20
-_FEW_COMMANDS = 16
-"""A reference with fewer commands is not worth caching."""
-_MANY_COMMANDS = 200
-_SCANNED_BYTES_MAX = 40_000
+_FEW_COMMANDS = 100
+"""With fewer commands, searching forwards is so cheap that the reversals are not counted."""
+_FORWARD_COST = 10
+"""Cost of searching from a command, as the equivalent number of reversals."""
 _SKIPPED_ROWS_MAX = 4
 """Number of unwanted rows after which a new scan is cheaper than continuing."""
-_REVERSALS = frozenset([Kind.REVERSE.value])
+_SKIPPED_SEQS_MAX = 10
+"""The same for the reference index."""
 
 
-class _Found(NamedTuple):
-    last: int
-    seqs: array[int]
-    """The candidates up to `last`, in order."""
+class ReferenceSearch:
+    """The search for one page. The tables must be written."""
 
-    def between(self, first: int, last: int, newest_first: bool) -> Iterator[int]:
-        seqs = self.seqs[bisect_left(self.seqs, first) : bisect_right(self.seqs, last)]
-        return reversed(seqs) if newest_first else iter(seqs)
+    def __init__(self, tables: Tables, reference: str) -> None:
+        self._reference = reference
+        self._ledger = tables.ledger
+        self._database = tables.database
+        links = [tables.database.reversals]
+        if tables.ledger.index is not None:  # Older schemas have no partial reversals.
+            links.append(tables.database.partial_reversals)
+        self._links = [table for table in links if table.last_key()]
 
+    def seqs(self, first: int, last: int, limit: int, *, newest_first: bool) -> Iterator[int]:
+        """Iterate over the seqs of the commands that may have or inherit the reference.
 
-class References:
-    def __init__(self, tables: Tables, outlines: Outlines) -> None:
-        self._tables = tables
-        self._outlines = outlines
-        self._found: SizedCache[str, _Found] = SizedCache(_CACHED_BYTES)
+        `limit` is the number of seqs that the caller expects to need.
+        """
+        if not self._links:
+            return self._booked(first, last, newest_first)
+        found = self._forwards(first, last, _FEW_COMMANDS)
+        if found is None:
+            return self._in_batches(first, last, limit, newest_first)
+        return iter(sorted(found, reverse=newest_first))
 
-    def seqs(self, reference: str, first: int, last: int, *, newest_first: bool) -> Iterator[int]:
-        """Iterate over the seqs of the written commands that may have or inherit a reference."""
-        if not any(table.last_key() for table in self._reversal_tables()):
-            ledger = self._tables.ledger
-            return ledger.seqs_of_reference(reference, first, last, newest_first=newest_first)
-        if self._found.get(reference) is not None:
-            return self._searched(reference, first, last, newest_first)
-        if not newest_first and first <= self._tables.ledger.horizon.seq + 1:
-            return self._from_start(reference, last)
-        booked = list(islice(self._booked(reference, last), _MANY_COMMANDS))
-        if len(booked) == _MANY_COMMANDS:
-            return self._scanned(reference, first, last, newest_first)
-        found = self._with_reversals(booked, last)
-        if len(booked) >= _FEW_COMMANDS:
-            self._remember(reference, found)
-        return found.between(first, last, newest_first)
+    def _booked(self, first: int, last: int, newest_first: bool = False) -> Iterator[int]:
+        ledger = self._ledger
+        first = max(first, ledger.horizon.seq + 1)
+        return ledger.seqs_of_reference(self._reference, first, last, newest_first=newest_first)
 
-    def _from_start(self, reference: str, last: int) -> Iterator[int]:
-        """Search only as far as the page reads, which works because reversals follow originals."""
-        booked = self._booked(reference, last)
-        pending: list[int] = []
-        while batch := list(islice(booked, _FEW_COMMANDS)):
-            found = sorted({*pending, *self._with_reversals(batch, last).seqs})
-            complete = bisect_right(found, batch[-1])
-            yield from found[:complete]
-            pending = found[complete:]
-        yield from pending
+    def _in_batches(self, first: int, last: int, limit: int, newest_first: bool) -> Iterator[int]:
+        """Read the index in batches, and add the reversals in the range of each."""
+        size = limit + 2  # A page also reads the command before it and the one after it.
+        while first <= last:
+            batch = list(islice(self._booked(first, last, newest_first), size))
+            is_full = len(batch) == size
+            if newest_first:
+                start = batch[-1] if is_full else first
+                found = self._search(start, last)
+                last = start - 1
+            else:
+                end = batch[-1] if is_full else last
+                found = self._search(first, end)
+                first = end + 1
+            yield from sorted(found.union(batch), reverse=newest_first)
+            size *= 2
 
-    def _scanned(self, reference: str, first: int, last: int, newest_first: bool) -> Iterator[int]:
-        """Scan the first rows, which fill a page of a frequent reference without any search."""
-        encoded = reference.encode()
-        rows = self._tables.ledger.reader.rows(first, last, newest_first=newest_first)
-        scanned_bytes = 0
-        for seq, _, _, body in rows:
-            if scanned_bytes > _SCANNED_BYTES_MAX:
-                rest = (first, seq) if newest_first else (seq, last)
-                yield from self._searched(reference, *rest, newest_first)
-                return
-            scanned_bytes += len(body)
-            if encoded in body or self._may_inherit(seq, body, reference):
-                yield seq
+    def _search(self, first: int, last: int) -> set[int]:
+        """Return candidates in a range, among them all reversals that inherit the reference."""
+        in_range = f"WHERE seq < {last:d} AND by_seq BETWEEN {first:d} AND {last:d}"
+        reversals = 0
+        for table in self._links:
+            counted = self._database.execute(f"SELECT count(*) FROM {table.name} {in_range}")
+            reversals += counted.fetchone()[0]
+        if not reversals:
+            return set()
+        found = self._forwards(first, last, reversals // _FORWARD_COST)
+        if found is None:
+            return self._backwards(in_range)
+        return found
 
-    def _may_inherit(self, seq: int, body: bytes, reference: str) -> bool:
-        for target in self._targets(seq, body):
-            original = self._outlines.get(target)
-            if original is None:
-                continue
-            if any(step.reverses or step.reference == reference for step in original.steps):
-                return True
-        return False
-
-    def _searched(self, reference: str, first: int, last: int, newest_first: bool) -> Iterator[int]:
-        found = self._found.get(reference)
-        if found is None or last - found.last > len(found.seqs):
-            found = self._with_reversals(list(self._booked(reference, last)), last)
-        elif last > found.last:
-            found = self._extended(reference, found, last)
-        self._remember(reference, found)
-        return found.between(first, last, newest_first)
-
-    def _remember(self, reference: str, found: _Found) -> None:
-        size_bytes = found.seqs.itemsize * len(found.seqs)
-        self._found.put(reference, found, min(size_bytes, _CACHED_BYTES // 2))
-
-    def _reversal_tables(self) -> list[Table]:
-        database = self._tables.database
-        if self._tables.ledger.index is None:  # Older schemas have no partial reversals.
-            return [database.reversals]
-        return [database.reversals, database.partial_reversals]
-
-    def _booked(self, reference: str, last: int) -> Iterator[int]:
-        ledger = self._tables.ledger
-        return ledger.seqs_of_reference(reference, ledger.horizon.seq + 1, last)
-
-    def _with_reversals(self, booked: list[int], last: int) -> _Found:
-        found = set(booked)
-        new = booked
+    def _forwards(self, first: int, last: int, too_many: int) -> set[int] | None:
+        """Return the candidates in a range, or None if the reference has `too_many` commands."""
+        new = list(islice(self._booked(0, last), too_many))
+        if len(new) == too_many:
+            return None
+        found = set(new)
         while new:
             reversers: set[int] = set()
-            for table in self._reversal_tables():
+            for table in self._links:
                 reversers.update(_reversers(table, new))
             new = [seq for seq in sorted(reversers - found) if seq <= last]
             found.update(new)
-        return _Found(last, array("q", sorted(found)))
+        return {seq for seq in found if seq >= first}
 
-    def _extended(self, reference: str, found: _Found, last: int) -> _Found:
-        """Add the commands since an earlier search, by scanning them."""
-        ledger = self._tables.ledger
-        first = max(found.last, ledger.horizon.seq) + 1
-        indexed = set(ledger.seqs_of_reference(reference, first, last))
-        seqs = found.seqs[:]
-        for seq, _, _, body in ledger.reader.rows(first, last):
-            if seq in indexed or self._reverses_any(seq, body, seqs):
-                seqs.append(seq)
-        return _Found(last, seqs)
+    def _backwards(self, where: str, depth: int = 0) -> set[int]:
+        """Return the reversals that an SQL clause selects and that lead back to the reference."""
+        report_work()
+        links = [row[:2] for table in self._links for row in table.select(where)]
+        originals = {seq for seq, _ in links}
+        matching = set(self._booked_among(sorted(originals)))
+        others = originals - matching
+        if others and depth < DEPTH_MAX:  # These may be reversals themselves.
+            listed = ",".join([f"{seq:d}" for seq in others])
+            matching |= self._backwards(f"WHERE by_seq IN ({listed})", depth + 1)
+        return {by_seq for seq, by_seq in links if seq in matching}
 
-    def _reverses_any(self, seq: int, body: bytes, seqs: Sequence[int]) -> bool:
-        targets = self._targets(seq, body)
-        return any(bisect_left(seqs, target) < bisect_right(seqs, target) for target in targets)
-
-    def _targets(self, seq: int, body: bytes) -> list[int]:
-        """Return the seqs that a command reverses without a reference of its own."""
-        if not has_kind(body, _REVERSALS):
-            return []
-        self._outlines.focus_on(seq)
-        outline = self._outlines.get(seq)
-        if outline is None:
-            return []
-        return [step.reverses for step in outline.steps if step.reverses and not step.reference]
+    def _booked_among(self, seqs: Sequence[int]) -> Iterator[int]:
+        """Yield those of the sorted `seqs` that the index lists for the reference."""
+        index = 0
+        while index < len(seqs):
+            report_work()
+            batch = list(islice(self._booked(seqs[index], seqs[-1]), _SKIPPED_SEQS_MAX))
+            if not batch:
+                return
+            end = bisect_left(seqs, batch[-1] + 1)
+            yield from set(batch).intersection(seqs[index:end])
+            index = end
 
 
 def _reversers(table: Table, seqs: Sequence[int]) -> Iterator[int]:

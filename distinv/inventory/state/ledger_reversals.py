@@ -18,7 +18,7 @@ from distinv.inventory.protocol.history import CORRECTION, KIND_NAMES, RETURNED,
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step
 
-_DEPTH_MAX = 100
+DEPTH_MAX = 100
 """Longest series of reversals to follow, in which each reverses the one before."""
 
 
@@ -75,7 +75,7 @@ class Tracer:
 
     def trace(self, step: Step, delta: int, depth: int = 0) -> Traced:
         """Return the breakdown and the reference of any line."""
-        outline = self._outlines.get(step.reverses) if depth < _DEPTH_MAX else None
+        outline = self._outlines.get(step.reverses) if depth < DEPTH_MAX else None
         if outline is None:
             kind = KIND_NAMES[step.kind]
             reason = RETURNED if step.is_marked_return else step.reason
@@ -93,7 +93,7 @@ class Tracer:
         If a count had cancelled the original, this line undoes that cancellation, and so takes its
         reference. Otherwise the line corrects a count, and is no part of the original's total.
         """
-        for _ in range(_DEPTH_MAX):
+        for _ in range(DEPTH_MAX):
             steps = self._steps_at(seq)
             targets = {step.reverses for step in steps if step.kind != Kind.ALREADY_COUNTED}
             outline = self._outlines.get(targets.pop()) if len(targets) == 1 else None
