@@ -21,8 +21,11 @@ from distinv.transport.api import Address
 from distinv.transport.faulty import STEERING_VARIABLE
 
 _POLL_S = 0.02
-TIMEOUT_S = 30.0
-"""Default timeout. Even on a busy machine, startup, election and catch-up take only seconds."""
+TIMEOUT_S = 90.0 if platforms.IS_WINDOWS else 30.0
+"""Default timeout. Even on a busy machine, startup, election and catch-up take only seconds.
+
+Under Wine, the imports alone can take half a minute on such a machine.
+"""
 _STOP_S = 5.0
 """Grace period for a server to shut down. After this time, the server is killed."""
 

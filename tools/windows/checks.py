@@ -46,7 +46,7 @@ def anyio_backend():
 
 def run_python(*arguments):
     done = subprocess.run(
-        [sys.executable, *arguments], input="", capture_output=True, text=True, timeout=120
+        [sys.executable, *arguments], input="", capture_output=True, text=True, timeout=300
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
