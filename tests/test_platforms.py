@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import socket
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from distinv._util import platforms
 from distinv.cli.serving.stopping import stop_signals
 from distinv.errors import ConfigError
 from distinv.runtime.maintenance.recovery import recover
+from distinv.testing.processes import ServerProcesses
 
 PACKAGE = Path(distinv.__file__).parent
 POSIX_ONLY = re.compile(
@@ -87,3 +89,17 @@ async def test_stop_signals_on_windows_queues_ctrl_c_and_restores_the_handler(li
         signal.raise_signal(signal.SIGINT)
         assert await anext(signals) is signal.SIGINT
     assert signal.getsignal(signal.SIGINT) is previous
+
+
+@pytest.mark.slow
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_killed_server_on_windows_rejoins_if_its_port_stays_bound(like_windows):
+    async with ServerProcesses(3) as servers:
+        server = await servers.leader()
+        address = server.address
+        await server.kill()
+        with socket.socket(type=socket.SOCK_DGRAM) as leaked:
+            leaked.bind(address)
+            await server.start()
+            assert len(await servers.wait_converged()) == 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import socket
 import subprocess
 from collections.abc import Callable, Sequence
 from inspect import isawaitable
@@ -130,13 +131,31 @@ class ServerProcess:
         self.end()
         with self._output.open("wb") as output, self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                self._command,
+                (*self._command, *self._substitute_address()),
                 stdin=subprocess.PIPE,  # The pipe closes when this process dies.
                 stdout=output,
                 stderr=log,
                 env=self._env,
                 **platforms.OWN_PROCESS_GROUP,
             )
+
+    def _substitute_address(self) -> tuple[str, ...]:
+        """Return arguments for a free port, if Wine has kept the socket of the killed process.
+
+        The other servers and the clients discover the new address.
+        """
+        if not platforms.IS_WINDOWS or self.place.bind is None:
+            return ()
+        host, _, port = self.place.bind.partition(":")
+        if not self.kills or not port.isdigit():
+            return ()
+        try:
+            socket.create_server((host, int(port))).close()
+            with socket.socket(type=socket.SOCK_DGRAM) as probe:
+                probe.bind((host, int(port)))
+        except OSError:
+            return ("--bind", f"{host}:0")
+        return ()
 
     async def start(self, timeout: float = TIMEOUT_S) -> None:
         """Start the server and wait until it knows a leader.
