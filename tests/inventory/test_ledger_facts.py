@@ -14,6 +14,7 @@ from distinv.api.watching import Watch
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import ledger_facts, ledger_references
+from distinv.inventory.state.ledger_outlines import Outlines
 from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 
@@ -111,6 +112,30 @@ def test_shipped_loss_is_undone_after_the_sale_of_its_command():
     assert breakdown == {"adjusted": -2, "sold": -3}
     assert booked(history, reverse(both, 1))[1] == {"returned": 1}
     assert booked(history, reverse(both, reason="correction"))[1] == {"sold": 2, "adjusted": 2}
+
+
+def test_return_with_a_reference_is_explained_without_reading_its_sale(monkeypatch):
+    history = stocked()
+    sale = history.run(sell(3, reference="R"))
+    returned = history.run(reverse(sale, 2))
+    read = []
+    get = Outlines.get
+
+    def recording_get(outlines, seq):
+        read.append(seq)
+        return get(outlines, seq)
+
+    monkeypatch.setattr(Outlines, "get", recording_get)
+    (entry,) = ledger(history, since=returned)
+    assert (entry.breakdown, entry.reference, entry.reverses) == ({"returned": 2}, "R", sale)
+    assert read == [returned]
+
+
+def test_transfer_that_is_sent_back_is_no_return():
+    history = stocked()
+    moved = history.run(calls.transfer({"MUG": 3}, source="main", destination="attic"))
+    back = history.run(reverse(moved, reason="returned", reference="R"))
+    assert [list(entry.breakdown) for entry in ledger(history, since=back)] == [["transferred"]] * 2
 
 
 def test_breakdown_of_undone_exchange():

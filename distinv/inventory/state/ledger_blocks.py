@@ -83,6 +83,13 @@ class LedgerReader:
         row = block[bisect_left(block, (seq,))]
         return row if row[0] == seq else None
 
+    def distant_row(self, seq: int, cache: dict[int, Row]) -> Row | None:
+        """Like `row`, but keep the cached block, to which the page that is being read returns."""
+        block = self._block
+        row = self.row(seq, cache)
+        self._block = block
+        return row
+
     def records(
         self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
     ) -> Iterator[Record]:

@@ -18,9 +18,11 @@ from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
+    RETURNED,
     SALE_KINDS,
     Counted,
     Kind,
+    LineEffect,
     PartlyReversed,
     Record,
     Reversed,
@@ -64,6 +66,7 @@ class _EffectStart(msgspec.Struct, array_like=True, gc=False):
 
 _decode_effects = msgspec.msgpack.Decoder(list[_Effect]).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
+_decode_line = msgspec.msgpack.Decoder(LineEffect).decode
 _FIRST_ENTRY = attrgetter("first_entry")
 
 
@@ -79,6 +82,8 @@ class Step(msgspec.Struct, gc=False):
     reason: str
     reference: str
     is_marked_return: bool
+    only_returns: bool = False
+    """Whether this is a return that lowers no level, unlike a transfer that is sent back."""
     reverses: int = 0
     stocktake: int = 0
     counted_us: int = 0
@@ -235,7 +240,7 @@ class Outlines:
             self._rows = {}
             self._rows_bytes = 0
         block: dict[int, Row] = {}
-        row = self._tables.ledger.reader.row(seq, block)
+        row = self._tables.ledger.reader.distant_row(seq, block)
         self._rows.update(block)
         self._rows_bytes += sum([_ROW_BYTES + len(body) for _, _, _, body in block.values()])
         return row
@@ -283,8 +288,17 @@ def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
     subject = effect.subject
     if isinstance(subject, (Reversed, PartlyReversed)):
         step.reverses = subject.seq
+        if is_return or about.reason == RETURNED:
+            step.only_returns = _lowers_nothing(seq, effect)
     elif isinstance(subject, CountRow):
         step.stocktake = subject.id
     elif isinstance(subject, Counted):
         step.counted_us = subject.time_us
     return step
+
+
+def _lowers_nothing(seq: int, effect: _Effect) -> bool:
+    try:
+        return all(_decode_line(line).delta >= 0 for line in effect.lines)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error

@@ -7,7 +7,7 @@ with the reference, or backwards from the reversals in the range of seqs that a 
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
@@ -22,7 +22,7 @@ _FORWARD_COST = 10
 """Cost of searching from a command, as the equivalent number of reversals."""
 _SKIPPED_ROWS_MAX = 4
 """Number of unwanted rows after which a new scan is cheaper than continuing."""
-_SKIPPED_SEQS_MAX = 10
+_SKIPPED_SEQS_MAX = 4
 """The same for the reference index."""
 
 
@@ -63,27 +63,28 @@ class ReferenceSearch:
             is_full = len(batch) == size
             if newest_first:
                 start = batch[-1] if is_full else first
-                found = self._search(start, last)
+                found = self._search(start, last, batch)
                 last = start - 1
             else:
                 end = batch[-1] if is_full else last
-                found = self._search(first, end)
+                found = self._search(first, end, batch)
                 first = end + 1
             yield from sorted(found.union(batch), reverse=newest_first)
             size *= 2
 
-    def _search(self, first: int, last: int) -> set[int]:
-        """Return candidates in a range, among them all reversals that inherit the reference."""
+    def _search(self, first: int, last: int, booked: list[int]) -> set[int]:
+        """Return candidates in a range. With `booked`, they include all that the page needs."""
         in_range = f"WHERE seq < {last:d} AND by_seq BETWEEN {first:d} AND {last:d}"
-        reversals = 0
+        reversals: set[int] = set()
         for table in self._links:
-            counted = self._database.execute(f"SELECT count(*) FROM {table.name} {in_range}")
-            reversals += counted.fetchone()[0]
+            rows = self._database.execute(f"SELECT by_seq FROM {table.name} {in_range}")
+            reversals.update([by_seq for (by_seq,) in rows])
+        reversals.difference_update(booked)
         if not reversals:
             return set()
-        found = self._forwards(first, last, reversals // _FORWARD_COST)
+        found = self._forwards(first, last, len(reversals) // _FORWARD_COST)
         if found is None:
-            return self._backwards(in_range)
+            return self._backwards(reversals)
         return found
 
     def _forwards(self, first: int, last: int, too_many: int) -> set[int] | None:
@@ -100,16 +101,17 @@ class ReferenceSearch:
             found.update(new)
         return {seq for seq in found if seq >= first}
 
-    def _backwards(self, where: str, depth: int = 0) -> set[int]:
-        """Return the reversals that an SQL clause selects and that lead back to the reference."""
+    def _backwards(self, seqs: set[int], depth: int = 0) -> set[int]:
+        """Return those of `seqs` that are reversals and lead back to the reference."""
         report_work()
+        listed = ",".join([f"{int(seq)}" for seq in sorted(seqs)])
+        where = f"WHERE by_seq IN ({listed})"
         links = [row[:2] for table in self._links for row in table.select(where)]
         originals = {seq for seq, _ in links}
         matching = set(self._booked_among(sorted(originals)))
         others = originals - matching
         if others and depth < DEPTH_MAX:  # These may be reversals themselves.
-            listed = ",".join([f"{seq:d}" for seq in others])
-            matching |= self._backwards(f"WHERE by_seq IN ({listed})", depth + 1)
+            matching |= self._backwards(others, depth + 1)
         return {by_seq for seq, by_seq in links if seq in matching}
 
     def _booked_among(self, seqs: Sequence[int]) -> Iterator[int]:
@@ -117,12 +119,20 @@ class ReferenceSearch:
         index = 0
         while index < len(seqs):
             report_work()
-            batch = list(islice(self._booked(seqs[index], seqs[-1]), _SKIPPED_SEQS_MAX))
-            if not batch:
+            skipped = 0
+            for seq in self._booked(seqs[index], seqs[-1]):
+                passed = bisect_right(seqs, seq, index)
+                if passed > index:
+                    index = passed
+                    skipped = 0
+                else:
+                    skipped += 1
+                if seqs[index - 1] == seq:
+                    yield seq
+                if skipped > _SKIPPED_SEQS_MAX:
+                    break
+            else:
                 return
-            end = bisect_left(seqs, batch[-1] + 1)
-            yield from set(batch).intersection(seqs[index:end])
-            index = end
 
 
 def _reversers(table: Table, seqs: Sequence[int]) -> Iterator[int]:

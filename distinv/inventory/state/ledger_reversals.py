@@ -75,6 +75,9 @@ class Tracer:
 
     def trace(self, step: Step, delta: int, depth: int = 0) -> Traced:
         """Return the breakdown and the reference of any line."""
+        is_restocked_return = step.only_returns and delta > 0
+        if is_restocked_return and step.reference:  # The usual return needs nothing from its sale.
+            return Traced({causes.RETURNED: delta}, step.reference)
         outline = self._outlines.get(step.reverses) if depth < DEPTH_MAX else None
         if outline is None:
             kind = KIND_NAMES[step.kind]
@@ -83,6 +86,8 @@ class Tracer:
         traced = _from_outline(step, outline, delta)
         if traced is None:
             traced = self._from_lines(step, outline, delta, depth)
+        if is_restocked_return:
+            traced.breakdown = {causes.RETURNED: delta}
         if step.reference:
             traced.reference = step.reference
         return traced
