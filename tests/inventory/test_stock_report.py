@@ -16,7 +16,7 @@ from test_stock_at_a_date import Shop
 
 from distinv import InvalidRequest, Rejected, Unavailable, calls
 from distinv.api import paging
-from distinv.inventory.protocol.queries import LedgerQuery
+from distinv.inventory.protocol.queries import LedgerQuery, ThresholdsQuery
 from distinv.inventory.state.ledger_facts import LedgerFacts
 
 MOVEMENTS = ("received", "sold", "returned", "transferred", "adjusted", "count_difference")
@@ -242,12 +242,11 @@ def test_deleted_level_without_stock_keeps_its_unit(shop, report, deletion):
 
 
 @pytest.mark.parametrize("shop", [2], indirect=True)
-@pytest.mark.parametrize("change", [calls.delete_item("A"), calls.put_item("A", scale=3)])
-def test_unit_that_was_not_kept_is_not_guessed(shop, report, change):
+def test_unit_that_was_not_kept_is_not_guessed(shop, report):
     shop.put_item("A", unit="kg", scale=1)
     delivery = shop.receive({"A": 15})
     sale = shop.purchase({"A": 15})
-    shop.execute([change])
+    shop.put_item("A", scale=3)
     rows = [{"sku": "A", "unit": "kg", "opening": 1.5, "sold": 1.5}]
     assert report(since=sale.seq) == report(since=sale.seq, until=sale.seq) == rows
     shop.use_protocol(5)
@@ -375,10 +374,23 @@ def test_refund_of_an_archived_sale_is_shown_although_it_moved_nothing(shop, rep
     assert report(since=refund.seq) == [{"sku": "A", "unknown_entries": 1}]
 
 
+@pytest.mark.parametrize("answered", [0, 1])
+def test_older_server_is_rejected(shop, report, answered):
+    def older(query, prepared):
+        if shop.requests >= answered and isinstance(prepared.query, ThresholdsQuery):
+            raise InvalidRequest("unknown query")
+        return query(prepared)
+
+    intercept(shop, "query", older)
+    shop.requests = 0
+    with pytest.raises(InvalidRequest, match="requires servers of release"):
+        report()
+
+
 def test_correction_is_rejected_if_the_server_sends_no_facts(shop, report, monkeypatch):
     shop.reverse(shop.receive({"A": 1}))
     monkeypatch.setattr(LedgerFacts, "of", lambda *_: None)
-    with pytest.raises(InvalidRequest, match="cannot tell what the entry of 'A' at seq 3"):
+    with pytest.raises(InvalidRequest, match="requires servers of release"):
         report()
 
 

@@ -75,6 +75,8 @@ class Account:
     """The change of stock in each `Column`, by location and `_current`."""
 
     def add(self, location: str, column: Column, quantity: int) -> None:
+        if not quantity:  # An empty level has no row, so its unit need not be known.
+            return
         key = location, self._current
         if key not in self._sums:
             self._sums[key] = [0] * _COLUMN_COUNT
@@ -89,7 +91,7 @@ class Account:
     def describe_start(self, item: ItemRow) -> None:
         """Record the item as it was at the start of the period."""
         self._name = self._name or item.name
-        if item.unit:  # Protocols 1 and 2 did not keep the unit of a deleted item.
+        if item.unit:  # It is empty if the server cannot tell.
             self._first = _Measure(item.unit, item.scale)
 
     def redefine(self, item: ItemRow) -> None:
@@ -102,6 +104,13 @@ class Account:
 
     def lacks_unit(self) -> bool:
         return self._first is None and any(measure is None for _, measure in self._sums)
+
+    def opening_stock(self) -> dict[str, int]:
+        return {
+            location: sums[Column.OPENING]
+            for (location, measure), sums in self._sums.items()
+            if measure is None
+        }
 
     def has_unknown_entries(self) -> bool:
         return any(sums[Column.UNKNOWN_ENTRIES] for sums in self._sums.values())

@@ -18,9 +18,11 @@ from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.reorder_points import reorder_point_pages
-from distinv.errors import InvalidRequest, Unavailable
+from distinv.errors import InvalidRequest
 from distinv.files.checking.barcodes import cell_of
 from distinv.files.export.export_file import ExportFile
+from distinv.files.export.history import history_changed
+from distinv.files.export.past_units import Doubt, doubtful_until, find_units
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
@@ -60,10 +62,11 @@ def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
 class ConsistentExport:
     """The rows collected so far for an export. The caller must close it."""
 
-    def __init__(self, file: ExportFile, what: str) -> None:
+    def __init__(self, file: ExportFile, what: str, at: int | datetime | None = None) -> None:
         """Open the temporary database for an export of `levels` or `items`."""
         self.what = what
         self._file = file
+        self._at = at
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         self._rows.executescript(_SCHEMA)
 
@@ -72,6 +75,8 @@ class ConsistentExport:
 
     async def read(self, backend: Backend) -> int:
         """Add a consistent snapshot of the inventory, and return the snapshot's seq."""
+        if self._at is not None:
+            return await self._read_past(backend, self._at)
         seqs = []
 
         async def store(pages: AsyncIterator[Page[Any]], add: Callable[[Any], None]) -> None:
@@ -98,27 +103,39 @@ class ConsistentExport:
         while seq < last_seq:
             history = await backend.query(query_builders.history((seq, offset), paging.PAGE_ROWS))
             if history.archived_to or history.lost:
-                text = Message(
-                    "the history was archived or restored during the export; export again"
-                )
-                raise Unavailable(text)
+                raise history_changed()
             self._replay(row for row in history.rows if row.seq <= last_seq)
             seq, offset = history.end
 
-    async def read_past(self, backend: Backend, at: int | datetime) -> int:
+    async def _read_past(self, backend: Backend, at: int | datetime) -> int:
         """Add the levels at a seq or time. All pages show that moment, so nothing is replayed."""
         if self.what != "levels":
             raise InvalidRequest(
                 Message("only levels can be exported at an earlier seq or time, not items")
             )
+        doubtful: list[ItemRow] = []
         after = None
         while True:
             query = query_builders.past_stock(at, after, with_items=self._file.for_excel)
             page, items = await backend.query(query)
             self._put_items(items)
             self._put_levels(page)
+            doubtful += filter(doubtful_until, items)
             if (after := page.next) is None:
-                return page.as_of
+                break
+        await self._correct_units(backend, page.as_of, doubtful)
+        return page.as_of
+
+    async def _correct_units(self, backend: Backend, seq: int, items: list[ItemRow]) -> None:
+        """Look up the units of doubtful items. Those without stock have no row and need none."""
+        doubts = {}
+        for item in items:
+            levels = self._rows.execute(
+                "SELECT location, on_hand FROM levels WHERE sku = ? AND on_hand <> 0", (item.sku,)
+            )
+            if on_hand := dict(levels):
+                doubts[item.sku] = Doubt(item, on_hand)
+        self._put_items(await find_units(backend, seq, doubts))
 
     def _replay(self, history: Iterable[HistoryRow]) -> None:
         """Replay, in order, the changes made since the first page was read.

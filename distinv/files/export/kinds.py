@@ -48,10 +48,11 @@ async def export(
         raise InvalidRequest(
             Message("only a report has a period or rows by location; set 'what' to report")
         )
-    if at is None:
-        return await backend.export(lambda: ConsistentExport(file, what))
-    with closing(ConsistentExport(file, what)) as snapshot:
-        seq = await snapshot.read_past(backend, at)
+    if at is None or isinstance(at, datetime):
+        return await backend.export(lambda: ConsistentExport(file, what, at))
+    # A seq belongs to one cluster, so partitions must reject it rather than each read their own.
+    with closing(ConsistentExport(file, what, at)) as snapshot:
+        seq = await snapshot.read(backend)
         return await backend.run_blocking(lambda: snapshot.write(seq))
 
 

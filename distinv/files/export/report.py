@@ -15,14 +15,15 @@ from functools import partial
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv._util.times import format_short_time
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.past_arguments import moment_of
 from distinv.api.query_builders import PreparedQuery
-from distinv.errors import InvalidRequest, Unavailable
+from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
 from distinv.files.export.accounts import Account, Column, ReportRow
 from distinv.files.export.cancellations import Cancellations
+from distinv.files.export.history import history_changed, history_rows
+from distinv.files.export.past_units import Doubt, doubtful_until, find_units
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind
 from distinv.inventory.protocol.outcomes import ItemRow
@@ -32,6 +33,7 @@ from distinv.inventory.protocol.queries import (
     Moment,
     PastLevelListQuery,
     PastLevels,
+    ThresholdsQuery,
 )
 from distinv.model import LedgerEntry
 
@@ -74,14 +76,14 @@ class StockReport:
         await reader.read_movements(opening_seq, closing_seq)
         await reader.read_stock(closing_seq, Column.CLOSING)
         await reader.finish(opening_seq)
+        await _check_release(backend)  # The client may have moved to another server.
         self._accounts += reader.accounts.items()
         return closing_seq
 
     async def _fix_period(self, backend: Backend) -> tuple[int, int]:
         """Return the seqs of the opening and the closing stock."""
-        if self._last is None:
-            closing_seq = (await backend.query(query_builders.history(None, 1))).seq
-        else:
+        closing_seq = await _check_release(backend)
+        if self._last is not None:
             closing_seq = await _seq_at(backend, self._last)
         first = self._first or Moment(0, is_time=False)
         just_before = Moment(max(0, first.value - 1), first.is_time)
@@ -132,35 +134,25 @@ async def _past_levels(backend: Backend, query: PastLevelListQuery) -> PastLevel
 
 
 def _without_doubtful_unit(item: ItemRow) -> ItemRow:
-    """An item of `PastLevels` has a version only if its unit and scale may be later ones."""
-    return replace(item, unit="") if item.version else item
+    return replace(item, unit="") if doubtful_until(item) else item
 
 
-def _unit_unknown(sku: str) -> InvalidRequest:
+async def _check_release(backend: Backend) -> int:
+    """Return the latest seq. Reject servers too old to explain corrections and doubtful units.
+
+    They do not know this query, which newer servers answer whatever the protocol of their data.
+    """
+    query = ThresholdsQuery(None, 1)
+    try:
+        seq: int = await backend.query(PreparedQuery(query, lambda page: page.seq))
+    except (InvalidRequest, VersionMismatch) as error:
+        raise _servers_too_old() from error
+    return seq
+
+
+def _servers_too_old() -> InvalidRequest:
     return InvalidRequest(
-        Message(
-            "cannot tell which unit {sku!r} had at the start of the period; upgrade any "
-            "servers older than release 0.5, or choose a period that starts later",
-            sku=sku,
-        )
-    )
-
-
-def _history_changed() -> Unavailable:
-    return Unavailable(
-        Message("the history was archived or restored during the export; export again")
-    )
-
-
-def _cause_unknown(entry: LedgerEntry) -> InvalidRequest:
-    return InvalidRequest(
-        Message(
-            "cannot tell what the entry of {sku!r} at seq {seq} ({time}) undoes; upgrade the "
-            "servers to this client's release, or choose a period without this entry",
-            sku=entry.sku,
-            seq=entry.seq,
-            time=format_short_time(entry.at),
-        )
+        Message("a stock report requires servers of release 0.5 or later; upgrade all servers")
     )
 
 
@@ -187,24 +179,8 @@ class _Reader:
         """Read the ledger in step with the raw history, which alone shows changes of unit."""
         listing = partial(query_builders.ledger, since=opening_seq + 1, until=closing_seq)
         entries = paging.rows(self._backend, listing)
-        async for row in self._history(opening_seq, closing_seq):
+        async for row in history_rows(self._backend, opening_seq, closing_seq):
             await self._add_command(row, entries)
-
-    def _history(self, after_seq: int, last_seq: int) -> AsyncIterator[HistoryRow]:
-        limit = min(paging.PAGE_ROWS, last_seq - after_seq)
-        position = after_seq, 0
-
-        async def more() -> list[HistoryRow] | None:
-            nonlocal position
-            if position >= (last_seq, 0):
-                return None
-            history = await self._backend.query(query_builders.history(position, limit))
-            if history.archived_to or history.lost or history.seq < last_seq:
-                raise _history_changed()
-            position = history.end
-            return [row for row in history.rows if row.seq <= last_seq]
-
-        return paging.AsyncStream(more)
 
     async def _add_command(self, row: HistoryRow, entries: AsyncIterator[LedgerEntry]) -> None:
         cancellations = Cancellations(self._backend, row)
@@ -218,7 +194,7 @@ class _Reader:
             for line in effect.lines:
                 entry = await anext(entries, None)
                 if entry is None or (entry.seq, entry.sku) != (row.seq, line.sku):
-                    raise _history_changed()
+                    raise history_changed()
                 await self._add_entry(entry, cancellations)
 
     async def _add_entry(self, entry: LedgerEntry, cancellations: Cancellations) -> None:
@@ -228,21 +204,16 @@ class _Reader:
                 account.add(entry.location, Column.SOLD, delta)
             elif cause in _COLUMN_OF_CAUSE:
                 account.add(entry.location, _COLUMN_OF_CAUSE[cause], delta)
-            elif entry.reverses is None:  # A newer server could explain this entry.
-                raise _cause_unknown(entry)
+            elif entry.reverses is None:  # The client has moved to an older server.
+                raise _servers_too_old()
             else:
                 account.add(entry.location, Column.UNKNOWN, delta)
                 account.add(entry.location, Column.UNKNOWN_ENTRIES, 1)
 
     async def finish(self, opening_seq: int) -> None:
         """Look up the units that are still unknown, and check that every level adds up."""
+        await self._find_units(opening_seq)
         for sku, account in self.accounts.items():
-            if account.lacks_unit():
-                await self._find_unit(sku, opening_seq)
-        await self._find_units_in_history(opening_seq)
-        for sku, account in self.accounts.items():
-            if account.lacks_unit():
-                raise _unit_unknown(sku)
             if not account.adds_up():
                 raise Unavailable(
                     Message(
@@ -252,26 +223,20 @@ class _Reader:
                     )
                 )
 
-    async def _find_unit(self, sku: str, opening_seq: int) -> None:
-        """Read the first unit of an item that the opening stock did not list."""
-        account = self.accounts[sku]
+    async def _find_units(self, opening_seq: int) -> None:
+        doubts = {}
+        for sku, account in self.accounts.items():
+            if account.lacks_unit():
+                item = await self._item_at(sku, opening_seq)
+                doubts[sku] = Doubt(item, account.opening_stock())
+        for item in await find_units(self._backend, opening_seq, doubts):
+            self.accounts[item.sku].describe_start(item)
+
+    async def _item_at(self, sku: str, seq: int) -> ItemRow:
         listing = LevelListQuery(sku, None, None, None, 1)
-        query = PastLevelListQuery(listing, Moment(opening_seq, is_time=False), with_items=True)
+        query = PastLevelListQuery(listing, Moment(seq, is_time=False), with_items=True)
         page = await _past_levels(self._backend, query)
         for item in page.items:
             if item.sku == sku:
-                account.describe_start(_without_doubtful_unit(item))
-
-    async def _find_units_in_history(self, opening_seq: int) -> None:
-        """Take the units that the server cannot tell from the commands before the period."""
-        skus = {sku for sku, account in self.accounts.items() if account.lacks_unit()}
-        if not skus:
-            return
-        start = await self._backend.query(query_builders.history((0, 0), 1))
-        latest: dict[str, ItemRow] = {}
-        async for row in self._history(start.archived_to, opening_seq):
-            for effect in effects_of(row):
-                if effect.item is not None and effect.item.sku in skus:
-                    latest[effect.item.sku] = effect.item
-        for sku, item in latest.items():
-            self.accounts[sku].describe_start(item)
+                return item
+        raise _servers_too_old()

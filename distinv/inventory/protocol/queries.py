@@ -590,7 +590,7 @@ class PastLevels(ArrayStruct, frozen=True, tag=14):
     """If requested, the name of each listed item, and its unit and scale at that position.
 
     Since release 0.5, an item whose SKU is the prefix is included even if it is not listed, and
-    a version other than 0 marks an item whose unit and scale may be those of a later seq.
+    a version other than 0 is the last seq that may have changed the unit or scale unrecorded.
     """
 
 

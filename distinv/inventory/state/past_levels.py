@@ -185,27 +185,30 @@ class Past:
         sku = query.listing.prefix
         if not query.with_items or not sku:
             return {}
-        item = self._item(sku)
-        return {sku: item} if item.unit else {}
+        return {sku: self._item(sku)}
 
     def _item(self, sku: str) -> ItemRow:
         """Return the item's latest name, with the unit and scale that it had at the position.
 
-        The version is 0, unless the unit and scale may be those of a later seq.
+        `_doubtful_until` takes the place of the version.
         """
         self._cost += 2 * _LOOKUP_COST
         unknown = ItemRow(sku, "", "", 0, {}, False, 0)
         now, former = self._tables.find_item(sku), self._ledger.former_item(sku, self._position[0])
         then = former or now or unknown
         name = then.name or (now or unknown).name
-        version = 0 if self._knows_unit(now.version if now else self._last_seq) else self._last_seq
-        return ItemRow(sku, name, then.unit, then.scale, {}, False, version)
+        doubtful_until = self._doubtful_until(now.version if now else self._last_seq)
+        return ItemRow(sku, name, then.unit, then.scale, {}, False, doubtful_until)
 
-    def _knows_unit(self, changed_seq: int) -> bool:
-        """Protocols 1 and 2, which had no indexes, did not record an item's former units either."""
+    def _doubtful_until(self, changed_seq: int) -> int:
+        """Return the last seq after the position that may have changed a unit unrecorded, or 0.
+
+        Protocols 1 and 2, which had no indexes, did not record an item's former units either.
+        """
         seq, _ = self._position
         index = self._ledger.index
-        return changed_seq <= seq or (index is not None and index.indexed_after <= seq)
+        last_seq = changed_seq if index is None else min(changed_seq, index.indexed_after)
+        return last_seq if last_seq > seq else 0
 
     # --- searching ----------------------------------------------------------------------------
 
