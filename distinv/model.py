@@ -350,7 +350,15 @@ def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Rec
 
 @frozen
 class LedgerEntry:
-    """An immutable record of one stock movement, for one line of a command."""
+    """An immutable record of one stock movement, for one line of a command.
+
+    If one command had several operations at a level, its reversal has a single entry there. That
+    entry can have several causes, and inherits a reference only if all the operations had the same
+    one. There is no entry if the operations cancelled each other. A reversal loses an inherited
+    reference when the original entry is archived.
+
+    Comparisons with `==` ignore `reverses`, `breakdown` and `counted_at`.
+    """
 
     seq: int
     at: datetime
