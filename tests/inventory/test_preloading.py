@@ -42,7 +42,7 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         assert replica.state_digest() == shop.machine.state_digest()
 
 
-def test_cached_sellable_levels_settle_a_signal_without_a_scan():
+def testcached_sellable_levels_settle_a_signal_without_a_scan():
     with InventoryStore() as store:
         store.execute([calls.put_item("mug"), calls.put_location("back", sellable=False)])
         store.receive({"mug": 9}, location="back")

@@ -104,6 +104,14 @@ def test_damaged_level_does_not_make_up_for_a_closed_location(chain):
         chain.run(calls.put_location("kiosk", sellable=False))
 
 
+def test_closing_reads_no_levels_if_cached_ones_exceed_the_reorder_points(chain, level_reads):
+    chain.run(calls.receive(dict.fromkeys([*SKUS, "K"], 4), location="shop-01"))
+    chain.read(queries.list_levels())  # This writes the delivery, which reads levels too.
+    level_reads.clear()
+    chain.run(calls.put_location("shop-07", sellable=False))
+    assert not level_reads
+
+
 def test_reopening_reads_only_the_levels_of_low_items(chain, level_reads):
     chain.run(calls.put_location("shop-07", sellable=False))
     level_reads.clear()

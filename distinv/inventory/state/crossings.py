@@ -132,6 +132,8 @@ class SearchAffected:
                 needed[sku] = 1  # The item stays low, but may have run out.
             else:
                 doubtful.append(sku)
+        cached = tables.cached_sellable
+        needed = {sku: units for sku, units in needed.items() if cached(sku) < units}
         for location in self._largest:
             if needed:
                 needed = _still_needed(tables, needed, location)

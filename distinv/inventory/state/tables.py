@@ -241,7 +241,7 @@ class Tables:
 
         The sum stops as soon as it exceeds `enough`.
         """
-        if enough is not None and (cached := self._cached_sellable(sku)) > enough:
+        if enough is not None and (cached := self.cached_sellable(sku)) > enough:
             return cached
         total = 0
         for location, _, available in self._stock(sku):
@@ -251,7 +251,7 @@ class Tables:
                     break
         return total
 
-    def _cached_sellable(self, sku: str) -> int:
+    def cached_sellable(self, sku: str) -> int:
         """Return a lower bound of `sellable` that needs no database read."""
         total = 0
         for name, cells in islice(self._levels.items(), _CACHED_LOCATIONS_TRIED):
