@@ -128,9 +128,11 @@ class LevelPager:
 
 def candidate_levels(levels: Table, query: LevelListQuery) -> Iterator[Row]:
     """Iterate over the levels that a query may list. Some may be at other locations."""
+    start = _start_of(query.prefix, query.after)
     if query.location is None:
-        return rows_by_sku(levels, query.prefix, query.after)
-    rows = _levels_around(levels, query.location, _start_of(query.prefix, query.after))
+        rows = levels.bulk_scan(start)
+    else:
+        rows = _levels_around(levels, query.location, start)
     return _while_prefix(rows, query.prefix)
 
 

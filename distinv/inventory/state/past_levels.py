@@ -43,6 +43,8 @@ _LOOKUP_COST = 10
 _BLOCK_COST = 30
 _LEVEL_COST = 6
 _SEARCH_COST = 30
+_LINKS_BEFORE_SKIP = 3
+"""Most levels need no more links than this, and looking for a sample costs about as much."""
 _BYTES_PER_COST = 1_000
 _SEARCHED_BYTES = 8_000
 """Up to this size, searching a row's bytes rules out a level faster than an excerpt does."""
@@ -249,6 +251,7 @@ class Past:
     def _follow(self, key: Key, version: int, chain: int, *, may_skip: bool) -> LevelRow | Search:
         """Search from the level's lines at the seq `version`. For `chain`, see `Search`."""
         seq, _ = self._position
+        links = 0
         while version:
             if version < self._salvaged:
                 return self._opening(key, version)
@@ -262,10 +265,12 @@ class Past:
             if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
                 return self._opening(key, version)
             version = previous
-            if may_skip:  # Not before the first link, which is all that most levels need.
+            links += 1
+            if may_skip and links == _LINKS_BEFORE_SKIP:
                 version, chain = self._skip(key, version, chain)
                 may_skip = False
-            if version > seq and self._is_spent():
+            # A resumed search does not skip, so this one must not end before it has.
+            if version > seq and not may_skip and self._is_spent():
                 return Search(*key, version, chain)
         return LevelRow(*key, 0, 0, 0, 0)
 
