@@ -253,6 +253,8 @@ class Tables:
 
     def cached_sellable(self, sku: str) -> int:
         """Return a lower bound of `sellable` that needs no database read."""
+        if sku not in self._items and sku not in self._old_items:
+            return 0  # Such an item rarely has cached levels.
         total = 0
         for name, cells in islice(self._levels.items(), _CACHED_LOCATIONS_TRIED):
             if sku in cells and name in self._locations and self._locations[name].sellable:
