@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+import argparse
+import asyncio
+import errno
 import os
 import re
 import signal
 import socket
+import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 import distinv
 from distinv._util import platforms
+from distinv.cli import times
+from distinv.cli.main import main
 from distinv.cli.serving.stopping import stop_signals
 from distinv.errors import ConfigError
+from distinv.files.export.writing import replacing
+from distinv.runtime.keyring_file import _KeyringFile
 from distinv.runtime.maintenance.recovery import recover
 from distinv.testing.processes import ServerProcesses
+from distinv.web.temporary import temporary_path
 
 PACKAGE = Path(distinv.__file__).parent
 POSIX_ONLY = re.compile(
@@ -39,6 +49,8 @@ GUARDED = {
 @pytest.fixture
 def like_windows(monkeypatch):
     monkeypatch.setattr(platforms, "IS_WINDOWS", True)
+    for name in ("CAN_AWAIT_SIGNALS_AND_INPUT", "DEFAULT_LOOP_WATCHES_SOCKETS"):
+        monkeypatch.setattr(platforms, name, False)
 
 
 def test_posix_only_names_are_in_platforms_or_guarded():
@@ -94,7 +106,8 @@ async def test_stop_signals_on_windows_queues_ctrl_c_and_restores_the_handler(li
 @pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_killed_server_on_windows_rejoins_if_its_port_stays_bound(like_windows):
+async def test_killed_server_on_windows_rejoins_if_its_port_stays_bound(monkeypatch):
+    monkeypatch.setattr(platforms, "KILL_FREES_PORTS", False)
     async with ServerProcesses(3) as servers:
         server = await servers.leader()
         address = server.address
@@ -103,3 +116,58 @@ async def test_killed_server_on_windows_rejoins_if_its_port_stays_bound(like_win
             leaked.bind(address)
             await server.start()
             assert len(await servers.wait_converged()) == 3
+
+
+def test_only_platforms_uses_is_windows():
+    users = [path.name for path in PACKAGE.rglob("*.py") if b"IS_WINDOWS" in path.read_bytes()]
+    assert users == ["platforms.py"]
+
+
+def test_interpreter_bypasses_the_launcher_only_on_windows(monkeypatch):
+    monkeypatch.setattr(sys, "_base_executable", "base.exe")
+    assert platforms.interpreter() == (sys.executable, {})
+    monkeypatch.setattr(platforms, "IS_WINDOWS", True)
+    assert platforms.interpreter() == ("base.exe", {"__PYVENV_LAUNCHER__": sys.executable})
+
+
+def test_demo_on_windows_uses_the_selector_loop(like_windows, monkeypatch):
+    run = Mock(return_value=0)
+    monkeypatch.setattr("anyio.run", run)
+    assert main(["demo"]) == 0
+    assert run.call_args.kwargs["backend_options"] == {"loop_factory": asyncio.SelectorEventLoop}
+
+
+@pytest.fixture
+def briefly_busy(like_windows, monkeypatch):
+    def busy(source, target):
+        monkeypatch.setattr(os, "replace", os.rename)
+        raise PermissionError
+
+    monkeypatch.setattr(os, "replace", busy)
+
+
+def test_export_on_windows_waits_for_a_busy_file(briefly_busy, tmp_path):
+    with replacing(tmp_path / "stock.csv") as part:
+        part.touch()
+    assert os.listdir(tmp_path) == ["stock.csv"]
+
+
+def test_keyring_on_windows_waits_for_a_busy_file(briefly_busy, tmp_path):
+    _KeyringFile(tmp_path / "keyring", [], []).keep([os.urandom(32)])
+    assert os.listdir(tmp_path) == ["keyring"]
+
+
+def test_temporary_path_ignores_a_failed_cleanup(tmp_path, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("tempfile.tempdir", str(tmp_path))
+        patch.setattr(os, "rmdir", Mock(side_effect=OSError(errno.ENOTEMPTY, "Not empty")))
+        with temporary_path("upload.csv") as path:
+            path.touch()
+    assert path.parent.exists()
+
+
+def test_time_that_windows_cannot_convert_is_a_usage_error(monkeypatch):
+    moment = Mock(astimezone=Mock(side_effect=OSError(errno.EINVAL, "Invalid argument")))
+    monkeypatch.setattr(times, "parse_time", Mock(return_value=moment))
+    with pytest.raises(argparse.ArgumentTypeError):
+        times._time("1960-01-01 12:00", None, "not a time")

@@ -28,8 +28,8 @@ def sync_descriptor(descriptor: int, *, data_only: bool = False) -> None:
 
 def sync_path(path: Path, flags: int = 0) -> None:
     """Open a file or directory with these additional flags, and sync it. Raises OSError."""
-    if platforms.IS_WINDOWS and path.is_dir():
-        return  # Windows cannot open a directory, and NTFS journals its entries.
+    if not platforms.CAN_SYNC_DIRECTORIES and path.is_dir():
+        return
     descriptor = platforms.open_file(path, platforms.SYNC_ACCESS | flags)
     try:
         sync_descriptor(descriptor)

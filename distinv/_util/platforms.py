@@ -23,11 +23,31 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from threading import Lock
-from typing import Any, TextIO
+from typing import TYPE_CHECKING, Any, NamedTuple, TextIO
 
 from distinv.errors import ConfigError
 
+if TYPE_CHECKING:
+    from subprocess import Popen
+
 IS_WINDOWS = sys.platform == "win32"
+"""Other modules use the specific names below, so that this module lists the differences."""
+
+CAN_SYNC_DIRECTORIES = not IS_WINDOWS
+HAS_SH = not IS_WINDOWS
+HAS_FILE_MODES = not IS_WINDOWS
+"""Windows has access control lists instead of owner ids and modes."""
+PROTECTS_SQLITE_FILES = IS_WINDOWS
+"""Windows lets no program delete or rename the files that SQLite has open."""
+CAN_AWAIT_SIGNALS_AND_INPUT = not IS_WINDOWS
+DEFAULT_LOOP_WATCHES_SOCKETS = not IS_WINDOWS
+"""On Windows, anyio watches them in a thread, which can fail if a wait is cancelled."""
+RENAME_KEEPS_IDENTITY = not IS_WINDOWS
+"""Under Wine, the descriptor of a renamed file no longer has the same identity as its path."""
+KILL_FREES_PORTS = not IS_WINDOWS
+"""Wine sometimes keeps the sockets of a killed process."""
+STARTS_SLOWLY = IS_WINDOWS
+"""Under Wine on a busy machine, the imports of a server can take half a minute."""
 
 _INPUT_BYTES = 4_096
 _REPLACE_RETRIES = 20
@@ -56,6 +76,25 @@ def rename_directory(source: Path, target: Path) -> None:
     if IS_WINDOWS and target.is_dir():
         target.rmdir()
     source.rename(target)
+
+
+class Interpreter(NamedTuple):
+    executable: str
+    variables: dict[str, str]
+    """Additions to the environment."""
+
+
+def interpreter() -> Interpreter:
+    """Return the way to start this Python as a direct child.
+
+    On Windows, the `python.exe` of a virtual environment is a launcher. If it is killed, the real
+    process ends a little later, and keeps its files and ports until then. `multiprocessing`
+    bypasses the launcher in the same way.
+    """
+    base = getattr(sys, "_base_executable", sys.executable)
+    if IS_WINDOWS and base != sys.executable:
+        return Interpreter(base, {"__PYVENV_LAUNCHER__": sys.executable})
+    return Interpreter(sys.executable, {})
 
 
 def command_line(arguments: Sequence[str]) -> str:
@@ -131,6 +170,11 @@ if sys.platform != "win32":
     def user_id() -> int:
         """Return the `st_uid` of the files that this process creates."""
         return os.geteuid()
+
+    def request_stop(server: Popen[bytes]) -> None:
+        """Ask a `distinv serve --until-stdin-closes` to shut down, even if it is paused."""
+        server.terminate()
+        server.send_signal(signal.SIGCONT)
 
     def poll_input() -> bytes | None:
         """Return the waiting standard input, None if there is none, or b"" at its end.
@@ -238,6 +282,11 @@ else:
 
     def user_id() -> int:
         return 0
+
+    def request_stop(server: Popen[bytes]) -> None:
+        """`terminate` would be the same as `kill`."""
+        assert server.stdin is not None
+        server.stdin.close()
 
     def poll_input() -> bytes | None:
         import msvcrt

@@ -91,7 +91,7 @@ def _watched(folder: Path) -> Iterator[None]:
     The watcher inherits standard output, so a program that reads the output to its end also waits
     for the removal.
     """
-    if platforms.IS_WINDOWS:  # There is no `sh`, so the next run removes the directory.
+    if not platforms.HAS_SH:  # The next run removes the directory.
         yield
         return
     watcher = None

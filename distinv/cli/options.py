@@ -12,6 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
+from distinv._util import platforms
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -270,13 +271,21 @@ def listen_address(text: str) -> tuple[str, int]:
     return host or "127.0.0.1", port
 
 
-def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
-    """Run `main` in a new event loop. Raises ConfigError if the backend is not installed."""
+def run_on(backend: str, main: Callable[[], Awaitable[T]], *, use_selector: bool = False) -> T:
+    """Run `main` in a new event loop. Raises ConfigError if the backend is not installed.
+
+    With `use_selector`, asyncio watches the sockets itself on Windows too. That loop is limited to
+    512 sockets, and notices Ctrl-C only when a socket or a timer wakes it.
+    """
     import anyio
 
     loop, backend_options = _LOOPS[backend]
     if backend != "asyncio" and find_spec(backend) is None:
         raise ConfigError(f"{backend} is not installed: pip install 'distinv[{backend}]'")
+    if use_selector and backend == "asyncio" and not platforms.DEFAULT_LOOP_WATCHES_SOCKETS:
+        from asyncio import SelectorEventLoop
+
+        backend_options = {"loop_factory": SelectorEventLoop}
     try:
         return anyio.run(main, backend=loop, backend_options=backend_options)
     except BaseExceptionGroup as several:  # Trio's task groups wrap KeyboardInterrupt.

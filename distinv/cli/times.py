@@ -58,5 +58,5 @@ def _time(text: str, date_means: time | None, problem: str) -> datetime:
         return parse_time(text, date_means).astimezone()
     except UnclearTime as error:
         raise argparse.ArgumentTypeError(str(error)) from None
-    except (ValueError, OverflowError):
+    except (ValueError, OverflowError, OSError):  # Windows has no local time before 1970.
         raise argparse.ArgumentTypeError(f"{text!r} is {problem} such as {_EXAMPLE}") from None

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from attrs import define
 
+from distinv._util import platforms
 from distinv._util.durable import sync_descriptor
 from distinv.errors import StorageError
 from distinv.inventory.database.file import sync_directory
@@ -46,7 +47,7 @@ class _KeyringFile:
                 file.write("".join([f"{line}\n" for line in lines]))
                 file.flush()
                 sync_descriptor(file.fileno())
-            beside.replace(self.path)
+            platforms.replace(beside, self.path)
             sync_directory(self.path.parent)
         except OSError as error:
             raise disk_failure(self.path, error) from error

@@ -106,8 +106,7 @@ def prepare_segment(
         files.close(descriptor)
         remove_unfinished(files, directory)
         raise
-    # Under Wine, the descriptor of a renamed file no longer has the same identity as its path.
-    identity = files.identity(str(path) if platforms.IS_WINDOWS else descriptor)
+    identity = files.identity(descriptor if platforms.RENAME_KEEPS_IDENTITY else str(path))
     return Segment(number, path, descriptor, size_bytes, identity)
 
 

@@ -23,7 +23,6 @@ from __future__ import annotations
 import os
 import secrets
 import shutil
-import sys
 import tempfile
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
@@ -36,6 +35,7 @@ from attrs import evolve, frozen
 
 import distinv
 from distinv import sync
+from distinv._util import platforms
 from distinv._util.eventloop import require_running_clock
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
@@ -498,17 +498,18 @@ class ServerProcesses:
 
     def _server(self, number: int, place: Place) -> ServerProcess:
         key = () if self.key is None else ("--key", str(self._key_file))
+        python = platforms.interpreter()
         return ServerProcess(
             f"server-{number}",
             self.directory,
             [
-                *(sys.executable, *self._program, "serve", *self._arguments),
+                *(python.executable, *self._program, "serve", *self._arguments),
                 *key,
                 *self._transport_arguments,
                 *(() if self.log is None else ("--log", self.log)),
                 *self._faults(number),
             ],
-            _environment(),
+            _environment() | python.variables,
             place,
             steered=self._steered,
         )

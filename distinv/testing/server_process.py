@@ -22,11 +22,8 @@ from distinv.transport.api import Address
 from distinv.transport.faulty import STEERING_VARIABLE
 
 _POLL_S = 0.02
-TIMEOUT_S = 90.0 if platforms.IS_WINDOWS else 30.0
-"""Default timeout. Even on a busy machine, startup, election and catch-up take only seconds.
-
-Under Wine, the imports alone can take half a minute on such a machine.
-"""
+TIMEOUT_S = 90.0 if platforms.STARTS_SLOWLY else 30.0
+"""Default timeout. Even on a busy machine, startup, election and catch-up take only seconds."""
 _STOP_S = 5.0
 """Grace period for a server to shut down. After this time, the server is killed."""
 
@@ -144,7 +141,7 @@ class ServerProcess:
 
         The other servers and the clients discover the new address.
         """
-        if not platforms.IS_WINDOWS or self.place.bind is None:
+        if platforms.KILL_FREES_PORTS or self.place.bind is None:
             return ()
         host, _, port = self.place.bind.partition(":")
         if not self.kills or not port.isdigit():
@@ -250,20 +247,12 @@ class ServerProcess:
         if process is None:
             return None
         if timeout > 0 and process.poll() is None:
-            self._request_stop(process)
+            platforms.request_stop(process)
             with anyio.move_on_after(timeout):
                 while process.poll() is None:
                     await anyio.sleep(_POLL_S)
         self.end()
         return process.returncode
-
-    def _request_stop(self, process: subprocess.Popen[bytes]) -> None:
-        if platforms.IS_WINDOWS:  # `terminate` is the same as `kill` there.
-            assert process.stdin is not None
-            process.stdin.close()  # See `distinv serve --until-stdin-closes`.
-        else:
-            process.terminate()
-            self.resume()
 
     def end(self) -> None:
         """Kill the process and wait for it to exit. This blocks briefly and needs no event loop."""

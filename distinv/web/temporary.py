@@ -56,7 +56,9 @@ def temporary_path(name: str, known_as: str = "") -> Iterator[Path]:
 
     Within the block, an import returns and raises messages that still have their values.
     """
-    with TemporaryDirectory(prefix="distinv-") as folder, keeping_messages():
+    # On Windows, a virus scanner can prevent the cleanup. That must not fail a booked import.
+    directory = TemporaryDirectory(prefix="distinv-", ignore_cleanup_errors=True)
+    with directory as folder, keeping_messages():
         path = Path(folder, name)
 
         def shown_as(mentioned: str) -> str:

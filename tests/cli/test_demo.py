@@ -16,6 +16,7 @@ import httpx
 import pytest
 
 from distinv.cli.trials.demo_election import merge_logs
+from distinv.testing.processes import ServerFailed, ServerProcess
 
 if TYPE_CHECKING:
     from command_line import CommandLine
@@ -102,3 +103,17 @@ def test_demo_web_rejects_json(distinv: CommandLine) -> None:
     ran = distinv("demo", "--web", "--json")
     assert ran.status != 0
     assert "omit --json" in ran.out + ran.err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_demo_reports_a_failed_restart_in_one_line(
+    distinv: CommandLine, monkeypatch: pytest.MonkeyPatch, backend: str
+) -> None:
+    async def fail(server: ServerProcess) -> None:
+        raise ServerFailed("the port is in use")
+
+    monkeypatch.setattr(ServerProcess, "start", fail)
+    ran = distinv("demo", "--orders", "40", "--servers", "1", "--backend", backend)
+    assert ran.status != 0
+    assert ran.err == "distinv: the port is in use\n"

@@ -6,7 +6,10 @@ On Windows itself, run `python -m pytest tools/windows/checks.py`.
 import re
 import subprocess
 import sys
+import sysconfig
+import venv
 from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 from attrs import evolve
@@ -30,6 +33,17 @@ def press_ctrl_c():
 threading.Thread(target=press_ctrl_c, daemon=True).start()
 sys.exit(main(["serve", "--cluster", "interrupted", "--data", "node", "--json"]))
 """
+SERVER_PID = """
+import anyio
+from distinv.testing.processes import ServerProcesses
+
+async def main():
+    async with ServerProcesses(1) as servers:
+        server = servers["server-1"]
+        assert server.pid == int((server.data_dir / "lock").read_text())
+
+anyio.run(main)
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -44,9 +58,9 @@ def anyio_backend():
     return "asyncio"
 
 
-def run_python(*arguments):
+def run_python(*arguments, python=sys.executable):
     done = subprocess.run(
-        [sys.executable, *arguments], input="", capture_output=True, text=True, timeout=300
+        [python, *arguments], input="", capture_output=True, text=True, timeout=300
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -119,3 +133,33 @@ async def test_server_process_serves_tcp_and_stops_cleanly():
 
 def test_demo_ends_with_verdict_ok():
     assert re.search(r"verdict +ok", run_python("-m", "distinv", "demo"))
+
+
+def test_server_process_bypasses_the_launcher_of_a_virtual_environment(tmp_path):
+    venv.create(tmp_path / "venv")
+    (tmp_path / "venv/Lib/site-packages/outer.pth").write_text(sysconfig.get_path("purelib"))
+    run_python("-c", SERVER_PID, python=tmp_path / "venv/Scripts/python.exe")
+
+
+def test_demo_web_imports_exports_and_kills_the_leader_on_enter():
+    command = [sys.executable, "-m", "distinv", "demo", "--web"]
+    pipe = subprocess.PIPE
+    fetch = build_opener(ProxyHandler({})).open
+    with subprocess.Popen(
+        command, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True
+    ) as demo:
+
+        def printed(pattern):
+            return next(found[1] for line in demo.stdout if (found := re.match(pattern, line)))
+
+        try:
+            url = printed(r"open (http://[\d.:]+)")
+            assert b"Metal lantern" in fetch(url, timeout=60).read()
+            headers = {"Idempotency-Key": "delivery", "Content-Type": "text/csv"}
+            upload = Request(f"{url}/imports/receive", b"sku,quantity\n71053,5\n", headers)
+            fetch(upload, timeout=60).close()
+            assert b"71053" in fetch(f"{url}/exports/levels", timeout=60).read()
+            print(file=demo.stdin, flush=True)
+            assert printed(r"(\S+) has taken over|there is no leader")
+        finally:
+            demo.kill()

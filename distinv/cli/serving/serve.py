@@ -129,7 +129,7 @@ def run(options: argparse.Namespace) -> int:
             plugins.append(metrics)
         if options.traces:
             plugins.append(stack.enter_context(exported_traces("distinv")))
-        run_on(options.backend, partial(_serve, options, plugins))
+        run_on(options.backend, partial(_serve, options, plugins), use_selector=True)
     return DONE
 
 

@@ -23,7 +23,7 @@ def stop_signals() -> AbstractContextManager[AsyncIterator[signal.Signals]]:
     numbers = [signal.SIGTERM, signal.SIGINT]
     if signal.getsignal(platforms.HANGUP) is not signal.SIG_IGN:
         numbers.append(platforms.HANGUP)
-    if platforms.IS_WINDOWS:
+    if not platforms.CAN_AWAIT_SIGNALS_AND_INPUT:
         return _with_handlers(numbers)
     return anyio.open_signal_receiver(*numbers)
 
@@ -54,9 +54,9 @@ class _SignalQueue(AsyncIterator[signal.Signals]):
 async def wait_for_end_of_input() -> None:
     """Discard standard input until it ends."""
     while True:
-        if platforms.IS_WINDOWS:
-            await anyio.sleep(_POLL_S)
-        else:
+        if platforms.CAN_AWAIT_SIGNALS_AND_INPUT:
             await anyio.wait_readable(sys.stdin.fileno())
+        else:
+            await anyio.sleep(_POLL_S)
         if platforms.poll_input() == b"":
             return

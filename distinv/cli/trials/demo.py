@@ -22,6 +22,7 @@ from distinv.cli.options import (
     Commands,
     add_backend,
     add_json,
+    background_tasks,
     count,
     positive,
     probability,
@@ -119,7 +120,7 @@ def run(options: argparse.Namespace) -> int:
         require_web()
     # The HTTP server cannot run on trio. The servers still use the chosen backend.
     backend = "asyncio" if options.web else options.backend
-    return run_on(backend, partial(_run_scenario, options, narrate))
+    return run_on(backend, partial(_run_scenario, options, narrate), use_selector=True)
 
 
 # --- scenario ---------------------------------------------------------------------------------
@@ -293,6 +294,7 @@ class Workload:
         import anyio
 
         near, half, killed = anyio.Event(), anyio.Event(), anyio.Event()
+        finished = anyio.Event()
         waiting = enumerate(self._orders.items())
 
         async def call(client: InventoryClient) -> None:
@@ -305,15 +307,22 @@ class Workload:
                     await killed.wait()
                 await self._order(client, reference, lines)
 
+        async def call_from(tills: list[InventoryClient]) -> None:
+            async with anyio.create_task_group() as group:
+                for till in tills * _CALLERS_PER_TILL:
+                    group.start_soon(call, till)
+            finished.set()
+
         async with AsyncExitStack() as stack:
             tills = [
                 await stack.enter_async_context(self._servers.client(f"till-{number}"))
                 for number in range(1, self.tills + 1)
             ]
-            async with anyio.create_task_group() as group:
-                group.start_soon(killer.run, near, half, killed, tills[0])
-                for till in tills * _CALLERS_PER_TILL:
-                    group.start_soon(call, till)
+            async with background_tasks() as tasks:
+                tasks.start_soon(call_from, tills)
+                # An error in a child task would reach the user as an exception group.
+                await killer.run(near, half, killed, tills[0])
+                await finished.wait()
 
     async def _order(self, client: InventoryClient, reference: str, lines: dict[str, int]) -> None:
         try:

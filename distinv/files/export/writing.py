@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import csv
 import json
-import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -12,6 +11,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any
 
+from distinv._util import platforms
 from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
@@ -78,7 +78,7 @@ def replacing(path: Path) -> Iterator[Path]:
         yield part
         with part.open("r+b") as written:
             sync_descriptor(written.fileno())
-        os.replace(part, path)
+        platforms.replace(part, path)
     finally:
         part.unlink(missing_ok=True)
     _sync_rename(path.parent)

@@ -165,8 +165,8 @@ class StoreFile:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
 
     def _watch_wal(self, store: int) -> None:
-        if platforms.IS_WINDOWS:
-            return  # Windows lets no program delete or rename the files that SQLite has open.
+        if platforms.PROTECTS_SQLITE_FILES:
+            return
         real_path = os.path.realpath(self.path)  # SQLite follows symbolic links.
         wal = f"{real_path}-wal"
         shared_memory = f"{real_path}-shm"

@@ -69,8 +69,8 @@ def keep_owner(old: Path, made: Path) -> None:
     Otherwise, running the command as root would create files that the server cannot open. Each new
     file gets at most the permissions of its old version and of the old store file.
     """
-    if platforms.IS_WINDOWS:
-        return  # Windows has access control lists instead of owner ids and modes.
+    if not platforms.HAS_FILE_MODES:
+        return
     owner = old.stat()
     store = old / STORE_FILE
     file_mode_max = store.stat().st_mode if store.exists() else 0o777

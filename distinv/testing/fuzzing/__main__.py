@@ -9,6 +9,7 @@ from importlib import import_module
 from pathlib import Path
 
 from distinv._util import platforms
+from distinv.errors import ConfigError
 
 
 def _at_least(least: int) -> Callable[[str], int]:
@@ -75,14 +76,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the fuzzer and return the exit status, 1 on failure. Usage errors raise SystemExit(2)."""
     parser = make_parser()
     options = parser.parse_args(arguments)
-    if platforms.IS_WINDOWS:
-        parser.error("the fuzzer is not supported on Windows; use Linux")
+    try:
+        platforms.require_posix("the fuzzer")
+    except ConfigError as error:
+        parser.error(str(error))
     if options.atheris:
         if options.target == "all":
             parser.error("--atheris requires a single target: pass --target NAME")
         return _guided(parser, options)
 
-    from distinv.errors import ConfigError
     from distinv.testing.fuzzing import campaign
     from distinv.testing.fuzzing.registry import TARGETS
 
