@@ -468,6 +468,15 @@ def test_simulator_uses_an_installed_plugin_only_if_selected(
         plan.changed([f"{kind}=other"])
 
 
+@pytest.mark.parametrize("kind", ["election", "multicast"])
+def test_simulator_refuses_settings_that_displace_a_plugin(site: Path, kind: str) -> None:
+    install(site, "homework", hook(f"{kind}s(): return dict(mine=print)"))
+    for name in ("mixed", "switching", "shared_log"):
+        draw_plan(1).changed([f"{name}=False", f"{kind}=mine"])
+        with pytest.raises(ConfigError, match=f"with {name}=True"):
+            draw_plan(1).changed([f"{name}=True", f"{kind}=mine"])
+
+
 def test_scripted_switch_works_with_an_installed_election(site: Path) -> None:
     source = hook("elections(): return {'mine': Ring}") + "from distinv.election.ring import Ring"
     install(site, "homework", source)

@@ -124,7 +124,9 @@ class Plan(PlanSettings):
                 raise ConfigError(
                     f"invalid setting {setting!r}: {name} must be {problem}"
                 ) from None
-        return evolve(self, **changes)
+        plan = evolve(self, **changes)
+        _check_plugins_run(plan, changes)
+        return plan
 
 
 SETTINGS = tuple(
@@ -180,6 +182,17 @@ def _check_choice(name: str, text: str) -> None:
         choices += [plugin for plugin in plugins_with(()).names(name) if plugin not in choices]
     if text not in choices:
         raise ValueError(f"one of {', '.join(choices)}")
+
+
+def _check_plugins_run(plan: Plan, changes: dict[str, Any]) -> None:
+    """Refuse settings that conflict with an installed plugin, so that neither is ignored."""
+    if plan.election in _CHOICES["election"] and plan.multicast in _CHOICES["multicast"]:
+        return
+    for name in ("mixed", "switching", "shared_log"):
+        if changes.get(name):
+            raise ConfigError(
+                f"with {name}=True, not every server would use your plugin; remove that setting"
+            )
 
 
 def _value(name: str, text: str, like: object) -> object:
