@@ -92,8 +92,9 @@ class JsonLogFormatter(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
-        if hasattr(record, "election_ns"):
-            fields["election_ns"] = record.election_ns
+        for name in ("election_ns", "ends_election"):
+            if hasattr(record, name):
+                fields[name] = getattr(record, name)
         if record.exc_info:
             fields["traceback"] = self.formatException(record.exc_info)
         return json.dumps(fields)

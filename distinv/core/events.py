@@ -369,6 +369,8 @@ class LogMessage(_Value, frozen=True):
     """The exception, if the message reports a bug. Its traceback is logged."""
     election_ns: int | None = None
     """For a step of a traced election, its time according to `time.perf_counter_ns`."""
+    ends_election: bool = False
+    """Whether this is the step in which the server learns the result of a traced election."""
 
 
 class LogRequest(_Value, frozen=True):

@@ -137,6 +137,13 @@ class CommandAnswered:
     """Trace context sent by the client's tracer; usually empty."""
 
 
+def _election_fields(event: LogMessage) -> dict[str, object]:
+    """Return the attributes that a step of an election adds to its log record."""
+    if event.election_ns is None:
+        return {}
+    return {"election_ns": event.election_ns, "ends_election": event.ends_election}
+
+
 def _start_observer(name: str, factory: ObserverFactory, context: ObserverContext) -> Observer:
     try:
         observer: Observer = checked("observer", name, factory)(context)
@@ -189,7 +196,7 @@ class ObserverGroup:
         for event in events:
             if isinstance(event, LogMessage):
                 level, name = _LEVELS[event.level], self._server_name
-                extra = None if event.election_ns is None else {"election_ns": event.election_ns}
+                extra = _election_fields(event)
                 LOGGER.log(level, "%s: %s", name, event.text, exc_info=event.error, extra=extra)
         for name, observer in tuple(self._observers):
             try:

@@ -64,6 +64,9 @@ class ElectionTrace:
         if effect.leader != self._leader:
             self._leader = effect.leader
             self._line_count = 0
+            if effect.leader is not None:
+                line = self._line(f"knows that {self._node.name_of(effect.leader)} has won")
+                self._lines.append(replace(line, ends_election=True))
         self._handlers[LeaderChanged](effect, now)
 
     def _on_log_message(self, effect: LogMessage, now: int) -> None:

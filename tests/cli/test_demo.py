@@ -10,12 +10,14 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
+import anyio
 import httpx
 import pytest
 
-from distinv.cli.trials.demo_election import merge_logs
+from distinv.cli.trials.demo_election import merge_logs, read_election
 from distinv.testing.processes import ServerFailed, ServerProcess
 
 if TYPE_CHECKING:
@@ -88,10 +90,45 @@ def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) ->
     assert (demo.returncode, list(tmp_path.iterdir())) == (0, [])
 
 
-def test_logs_are_merged_from_the_kill_to_the_result() -> None:
-    def line(at_ms: int, message: str, level: str = "debug") -> str:
-        return json.dumps({"election_ns": at_ms * 10**6, "level": level, "message": message}) + "\n"
+def line(at_ms: int, message: str, level: str = "debug", *, ends: bool = False) -> str:
+    step = {"election_ns": at_ms * 10**6, "ends_election": ends}
+    return json.dumps({"level": level, "message": message, **step}) + "\n"
 
+
+class LaggingServer:
+    """A server whose log grows by one line each time that it is read."""
+
+    def __init__(self, *lines: str) -> None:
+        self._lines = iter(lines)
+        self._written = ""
+
+    @property
+    def log(self) -> str:
+        self._written += next(self._lines, "")
+        return self._written
+
+
+def election_of(*running: LaggingServer) -> list[str]:
+    servers = SimpleNamespace(running=running, watcher=SimpleNamespace(servers=()))
+    return anyio.run(read_election, servers, "ring", 10 * 10**6)[2:]
+
+
+def test_election_is_read_once_every_log_has_its_result() -> None:
+    earlier = line(1, "knows", ends=True)
+    result = line(14, "knows", ends=True)
+    winner = LaggingServer(line(13, "elected", "info") + result)
+    voter = LaggingServer(earlier, line(11, "suspects"), line(12, "votes"), result)
+    words = [step.split()[-1] for step in election_of(winner, voter)]
+    assert words == ["suspects", "votes", "elected"]
+
+
+def test_log_without_a_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("distinv.cli.trials.demo_election._LOG_TIMEOUT_S", 0)
+    (note,) = election_of(LaggingServer())
+    assert "steps may be missing" in note
+
+
+def test_logs_are_merged_from_the_kill_to_the_result() -> None:
     winner = line(1, "earlier") + line(11, "asks") + line(13, "elected", "info") + '{"time": '
     voter = '7\n{"message": "unrelated"}\n' + line(12, "votes") + line(14, "later")
     merged = [step.strip() for step in merge_logs([voter, winner], 10 * 10**6)]

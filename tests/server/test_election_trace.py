@@ -51,6 +51,13 @@ def test_trace_shows_each_stage_in_order(election: str, announcement: str) -> No
         assert any(expected in step for step in remaining), expected
 
 
+def test_each_survivor_marks_the_result_once() -> None:
+    cluster = after_failover()
+    cluster.run(100 * MS)
+    marks = [sum(line.ends_election for line in server.lines) for server in cluster.servers]
+    assert sorted(marks) == [0, 1, 1]
+
+
 def test_trace_changes_no_decision() -> None:
     traced = after_failover()
     plain = after_failover(traced=False)

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from distinv.testing.processes import ServerProcesses
 
-_LOG_DELAY_S = 0.2
-"""Time for the last lines to reach the files, because a server writes its log from a thread."""
+_LOG_TIMEOUT_S = 3.0
+"""Time to wait for a server to log the result. One that is cut off never does."""
 _STEPS_MAX = 60
 """Number of steps to print. A longer election is shown without its middle."""
 
@@ -19,6 +19,7 @@ class _Step(NamedTuple):
     at_ns: int
     level: str
     text: str
+    ends_election: bool
 
 
 async def read_election(servers: ServerProcesses, election: str, killed_ns: int) -> list[str]:
@@ -26,15 +27,28 @@ async def read_election(servers: ServerProcesses, election: str, killed_ns: int)
 
     `killed_ns` is the value of `time.perf_counter_ns` when the leader was killed.
     """
-    import anyio
+    from distinv.testing.server_process import ServerFailed, wait_until
 
-    await anyio.sleep(_LOG_DELAY_S)
+    def are_logs_complete() -> bool:
+        return all(_has_result(server.log, killed_ns) for server in servers.running)
+
+    # A server writes its log from a thread, so the file can lag behind the server's status.
+    notes = []
+    try:
+        await wait_until(are_logs_complete, _LOG_TIMEOUT_S, "a log is incomplete")
+    except ServerFailed:
+        notes.append("  steps may be missing, because a server has not logged the result yet")
     logs = [server.log for server in servers.running]
     heading = f"the {election} election, from the servers' logs (time since the kill):"
     # Ids are random, so the names do not tell who outranks whom.
-    by_id = sorted(servers.watcher.servers, key=lambda server: server.node)
+    voters = [server for server in servers.watcher.servers if server.votes is not False]
+    by_id = sorted(voters, key=lambda server: server.node)
     ranking = " < ".join(server.name for server in by_id)
-    return [heading, f"  order of ids: {ranking}", *merge_logs(logs, killed_ns)]
+    return [heading, f"  voters by id: {ranking}", *merge_logs(logs, killed_ns), *notes]
+
+
+def _has_result(log: str, killed_ns: int) -> bool:
+    return any(step.ends_election and step.at_ns >= killed_ns for step in _steps_in(log))
 
 
 def merge_logs(logs: Iterable[str], killed_ns: int) -> list[str]:
@@ -58,4 +72,6 @@ def _steps_in(log: str) -> Iterator[_Step]:
         except ValueError:
             continue  # The line is incomplete, or a plugin has printed it.
         if isinstance(record, dict) and "election_ns" in record:
-            yield _Step(record["election_ns"], record["level"], record["message"])
+            yield _Step(
+                record["election_ns"], record["level"], record["message"], record["ends_election"]
+            )
