@@ -180,6 +180,7 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "ledger by location": replace(ledger, location="outlet"),
         "ledger by reference": replace(ledger, reference="order"),
         "ledger until": q.LedgerUntilQuery(None, None, None, None, None, None, PAGE, True, early),
+        "former units": q.FormerUnitsQuery((q.EntryKey(shop.sale_seq, "MUG", "main", -1, 0),)),
         "history": q.HistoryQuery((shop.sale_seq, 0), PAGE),
         "resolve": q.ResolveQuery("order"),
         "reservation": q.ReservationsQuery(shop.fulfilled),

@@ -442,6 +442,7 @@ def query_examples():
     return [each.query for each in built] + [
         queries.ResolveQuery("s0000000000000001:1"),
         queries.HistoryQuery((1, 0), 10),
+        queries.FormerUnitsQuery((queries.EntryKey(1, "A", "main", 2, 2),)),
         queries.ThresholdsQuery("A", 10),
         queries.UnknownNamesQuery(("A",), ("main",)),
         queries.UncountedSinceQuery(1, "", None, 10, 0),

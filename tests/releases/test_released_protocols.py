@@ -29,6 +29,8 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 ]
 
 UNRELEASED: set[str] = {
+    "queries.FormerUnits",
+    "queries.FormerUnitsQuery",
     "queries.HistoryWithFacts",
     "queries.LatestCounts",
     "queries.LatestCountsQuery",

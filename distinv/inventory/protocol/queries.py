@@ -408,6 +408,31 @@ class UncountedSinceQuery(UncountedQuery, frozen=True, tag=24):
         _check_signed("since", self.since_us)
 
 
+class EntryKey(ArrayStruct, frozen=True):
+    """A ledger entry. Clients do not know its line number, so its quantities identify it."""
+
+    seq: int
+    sku: str
+    location: str
+    delta: int
+    on_hand: int
+
+
+@query(right="read", routing=QueryRouting.REJECTED)
+class FormerUnitsQuery(BaseQuery, frozen=True, tag=25):
+    """Find the unit and scale in which ledger entries were booked."""
+
+    entries: tuple[EntryKey, ...]
+
+    def check(self, limits: Limits) -> None:
+        levels = dict.fromkeys([(entry.sku, entry.location) for entry in self.entries])
+        _check_page(len(self.entries), limits)
+        LevelsQuery(tuple(levels)).check(limits)
+        for entry in self.entries:
+            for value in (entry.seq, entry.delta, entry.on_hand):
+                _check_signed("A seq or quantity", value)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
@@ -645,6 +670,16 @@ class HistoryWithFacts(History, frozen=True, tag=18):
     facts: tuple[CommandFacts, ...] = ()
 
 
+Measure: TypeAlias = tuple[str, int]
+"""A unit and a scale."""
+
+
+class FormerUnits(ArrayStruct, frozen=True, tag=19):
+    seq: int
+    measures: tuple[Measure | None, ...]
+    """One element for each entry. None means that no change of unit is recorded since."""
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -664,6 +699,7 @@ QueryResult: TypeAlias = (
     | Thresholds
     | LedgerPageWithFacts
     | HistoryWithFacts
+    | FormerUnits
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode

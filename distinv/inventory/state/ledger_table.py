@@ -20,7 +20,7 @@ from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.queries import row_checksum
+from distinv.inventory.protocol.queries import Measure, row_checksum
 from distinv.inventory.state.landmark_index import (
     LANDMARK_KINDS,
     LandmarkScan,
@@ -70,6 +70,12 @@ def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
     SKUs and units never contain it.
     """
     return f"{sku}\0{unit}\0{scale}".encode()
+
+
+def measure_in(key: bytes) -> Measure:
+    """Return the unit and scale in a `former_unit_key`."""
+    _, unit, scale = key.decode().split("\0")
+    return unit, int(scale)
 
 
 class LedgerTable:
@@ -183,13 +189,15 @@ class LedgerTable:
         """Iterate over the written (key, seq) pairs of an item's former units."""
         return self._database.ledger_references.scan((f"{sku}\0".encode(),), (f"{sku}\1".encode(),))
 
+    def retired_units(self, sku: str) -> list[tuple[int, bytes]]:
+        """Return the written (seq, key) pairs of the former units of an item, oldest first."""
+        return sorted([(seq, key) for key, seq in self._written_units(sku)])
+
     def former_item(self, sku: str, seq: int) -> ItemRow | None:
         """Return the unit and scale that an item had at `seq`, if a later written command changed
         them or deleted the item. The row has a name only if that command deleted the item.
         """
-        retired = sorted(
-            [(by_seq, key) for key, by_seq in self._written_units(sku) if by_seq > seq]
-        )
+        retired = [(by_seq, key) for by_seq, key in self.retired_units(sku) if by_seq > seq]
         if not retired:
             return None
         first_seq, _ = retired[0]
@@ -209,9 +217,9 @@ class LedgerTable:
         keys = [key for by_seq, key in retired if by_seq == first_seq]
         older_keys = [key for key in keys if key not in introduced]
         original_key = older_keys[0] if older_keys else keys[0]
-        _, unit, scale = original_key.decode().split("\0")
+        unit, scale = measure_in(original_key)
         name = deleted[0].name if deleted else ""
-        return ItemRow(sku, name, unit, int(scale), {}, False, 0)
+        return ItemRow(sku, name, unit, scale, {}, False, 0)
 
     # --- reading ------------------------------------------------------------------------------
 

@@ -37,6 +37,8 @@ from distinv.inventory.protocol.queries import (
     DigestQuery,
     DigestValue,
     Failure,
+    FormerUnits,
+    FormerUnitsQuery,
     History,
     HistoryQuery,
     HistoryRow,
@@ -85,6 +87,7 @@ from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.ledger_facts import LedgerFacts
+from distinv.inventory.state.ledger_units import FormerUnitFinder
 from distinv.inventory.state.listing import (
     LevelPager,
     Pager,
@@ -303,6 +306,11 @@ class Reader:
         facts = self._facts if self._client_protocol >= Since.LEDGER_FACTS else None
         return ledger_page(self._tables, query, self.seq, self._limits, self.skips, facts)
 
+    def former_units(self, query: FormerUnitsQuery) -> FormerUnits:
+        self._tables.write()
+        finder = FormerUnitFinder(self._tables.ledger)
+        return FormerUnits(self.seq, tuple(map(finder.of, query.entries)))
+
     def reservations(self, query: ReservationsQuery) -> Reservations:
         """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
         rows = self._tables.reservations.rows
@@ -499,6 +507,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     PastLevelListQuery: Reader.past_level_list,
     LedgerQuery: Reader.ledger,
     LedgerUntilQuery: Reader.ledger,
+    FormerUnitsQuery: Reader.former_units,
     ResolveQuery: Reader.resolve,
     DigestQuery: Reader.digest,
     ReservationsQuery: Reader.reservations,

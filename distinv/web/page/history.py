@@ -9,9 +9,10 @@ from functools import cache
 from starlette.responses import Response
 
 from distinv._util.times import DAY_END, DAY_START, parse_time
-from distinv.model import Cursor, LedgerEntry, Page
+from distinv.model import Cursor, Page
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen, sku_filter
+from distinv.web.page.movements import Movement, movements_of
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
 
@@ -31,8 +32,7 @@ async def table(visit: Visit) -> Table:
     kind = cache(macros("parts", _).kind)
 
     async def rows() -> AsyncIterator[Row]:
-        async for entry in read_all(fetch):
-            item = visit.item(entry.sku)
+        async for entry, item in read_all(fetch):
             label = str(kind(entry.kind, entry.reason))
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
@@ -45,12 +45,12 @@ async def table(visit: Visit) -> Table:
     return Table("history", headings, rows())
 
 
-def _entries(visit: Visit) -> Fetch[LedgerEntry]:
+def _entries(visit: Visit) -> Fetch[Movement]:
     sku = sku_filter(visit)
     since, until = chosen_days(visit)
 
-    async def fetch(after: Cursor | None, limit: int) -> Page[LedgerEntry]:
-        return await visit.client.ledger(
+    async def fetch(after: Cursor | None, limit: int) -> Page[Movement]:
+        page = await visit.client.ledger(
             sku=sku,
             location=visit.query.get("location") or None,
             reference=visit.query.get("reference", "").strip() or None,
@@ -61,6 +61,8 @@ def _entries(visit: Visit) -> Fetch[LedgerEntry]:
             newest_first=True,
             timeout=2 * READ_TIMEOUT_S,
         )
+        movements = await movements_of(visit, page.items)
+        return Page(tuple(movements), page.next, page.as_of, page.archived_to)
 
     return fetch
 

@@ -10,8 +10,9 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
-from distinv.model import MAIN, LedgerEntry, Level
+from distinv.model import MAIN, Item, LedgerEntry, Level
 from distinv.web.page.language import FormError
+from distinv.web.page.movements import Movement, movements_of
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 HISTORY = 200
@@ -32,6 +33,7 @@ async def _show(visit: Visit) -> Response:
     reorder_point = copy.reorder_points.get(item.sku)
     visit.stop_if_unchanged(item.version, quantities, available, shortage, reorder_point)
     entries = await _history(visit, item.sku)
+    charted = _since_change_of_unit(entries or (), item)
     return visit.render(
         "article",
         item=item,
@@ -40,7 +42,7 @@ async def _show(visit: Visit) -> Response:
         shortage=shortage,
         reorder_point=reorder_point,
         entries=entries,
-        curve=curve_of(entries, levels) if entries else None,
+        curve=curve_of(charted, levels) if charted else None,
     )
 
 
@@ -65,16 +67,26 @@ async def _book(visit: Visit) -> Response:
     return await visit.booked(receipt, "/ui/article", sku=item.sku)
 
 
-async def _history(visit: Visit, sku: str) -> Sequence[LedgerEntry] | None:
+async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
     """Return an item's ledger entries, newest first, or None if the cluster is unavailable."""
     if visit.stock.is_current:
         with suppress(Unavailable):
             page = await visit.client.ledger(
                 sku=sku, limit=HISTORY, newest_first=True, timeout=READ_TIMEOUT_S
             )
-            return page.items
+            return await movements_of(visit, page.items)
         visit.version = ""  # Send no ETag, so that the next poll tries again.
     return None
+
+
+def _since_change_of_unit(movements: Sequence[Movement], item: Item) -> list[LedgerEntry]:
+    """Return the newest entries that have the current unit and scale. A chart has only one axis."""
+    entries = []
+    for entry, then in movements:
+        if (then.unit, then.scale) != (item.unit, item.scale):
+            break
+        entries.append(entry)
+    return entries
 
 
 class Curve(NamedTuple):

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 
 from starlette.responses import Response
 
 from distinv.api.open_orders import obstacles_of
 from distinv.errors import DistinvError, InsufficientStock, NotFound
-from distinv.model import Line
+from distinv.model import Item, Line
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
+from distinv.web.page.movements import movements_of
 from distinv.web.page.returns import returned_units
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -40,17 +42,29 @@ async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged()
     _ = visit.language
     booking = await read_booking(visit.client, visit.number("seq"))
-    lines = list(enumerate(booking.lines))
+    lines = list(enumerate(await _lines_with_items(visit, booking)))
     if not lines:
         raise NotFound(_("There is no such booking, or it has been archived."))
     page, pages = page_number(visit, len(lines))
     shown = lines[(page - 1) * ROWS : page * ROWS]
     returned = None
     if booking.is_sale:
-        returned = await returned_units(visit.client, booking, [line.sku for _index, line in shown])
+        skus = [line.sku for _index, (line, _item) in shown]
+        returned = await returned_units(visit.client, booking, skus)
     return visit.render(
         "booking", booking=booking, lines=shown, returned=returned, page=page, pages=pages
     )
+
+
+async def _lines_with_items(visit: Visit, booking: Booking) -> list[tuple[Line, Item]]:
+    """Return `booking.lines`, except that a level has a line for each unit that the command used.
+
+    A sale never uses two, because a new unit starts without stock. Its lines keep their numbers.
+    """
+    changes: Counter[tuple[Item, str]] = Counter()
+    for entry, item in await movements_of(visit, booking.entries or ()):
+        changes[item, entry.location] += entry.delta
+    return [(Line(item.sku, delta, location), item) for (item, location), delta in changes.items()]
 
 
 async def _return(visit: Visit) -> Response:

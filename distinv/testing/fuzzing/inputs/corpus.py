@@ -18,6 +18,7 @@ from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram, InvalidRequest
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery
 from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight, tight_network
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.model import Operation, ReferenceModel, build
@@ -218,6 +219,9 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.latest_counts([("apple", "main")]),
         query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
         thresholds_after(None),
+        PreparedQuery(
+            FormerUnitsQuery((EntryKey(3, "apple", "main", 1, 1),)), lambda answer: answer.measures
+        ),
     ]
 
 
