@@ -247,6 +247,9 @@ class Node(Replica):
             and self.promise_write_id <= self.durability.durable_write_id
         )
 
+    def running_election(self) -> object:
+        return self.election_adapter.election
+
     def _collect_election_actions(self) -> None:
         self.election_adapter.was_called = False
         self.election_failure = self.election_adapter.failure

@@ -204,6 +204,10 @@ class Sequencer(ABC):
     def name_of(self, node: NodeId) -> str:
         """Return a server's name if the log contains it, otherwise its id."""
 
+    def running_election(self) -> object:
+        """Return the election plugin in use, or None without `uses_plugins`."""
+        return None
+
     @property
     def time_us(self) -> int:
         """A lower bound on the current log time."""

@@ -8,7 +8,6 @@ from typing import Any
 from attrs import define, field
 
 from distinv.core import events
-from distinv.core.node import Node
 from distinv.entry import ClusterId, NodeId
 from distinv.errors import CorruptLog
 from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
@@ -67,7 +66,7 @@ class Effects:
             ),
         }
         clock_ns = context.settings.trace_clock_ns
-        if clock_ns is not None and isinstance(context.node, Node):
+        if clock_ns is not None and context.node.uses_plugins:
             return ElectionTrace(context.node, context.lines, handlers, clock_ns).handlers()
         return handlers
 

@@ -16,7 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from distinv.core.events import LeaderChanged, LogMessage, Send
-from distinv.core.node import Node
+from distinv.core.sequencer import Sequencer
 from distinv.entry import NodeId
 from distinv.wire.messages import (
     ElectionMessage,
@@ -39,7 +39,11 @@ class ElectionTrace:
     """Adds to `lines`, the log of the current turn, and passes each effect on to `handlers`."""
 
     def __init__(
-        self, node: Node, lines: list[LogMessage], handlers: _Handlers, clock_ns: Callable[[], int]
+        self,
+        node: Sequencer,
+        lines: list[LogMessage],
+        handlers: _Handlers,
+        clock_ns: Callable[[], int],
     ) -> None:
         self._node = node
         self._lines = lines
@@ -121,7 +125,7 @@ class ElectionTrace:
 
     def _describe_body(self, body: bytes) -> str:
         """Return the plugin's description of its message, or else the bytes."""
-        election: Any = self._node.election_adapter.election
+        election: Any = self._node.running_election()
         description = None
         with suppress(Exception):  # The method is optional, and a plugin can raise anything.
             description = election.describe_message(body, self._node.name_of)

@@ -81,6 +81,10 @@ def test_uninitialized_sequencer_knows_no_other_server(blank: Sequencer) -> None
     assert blank.time_us == 0
 
 
+def test_only_a_sequencer_with_plugins_runs_an_election(blank: Sequencer) -> None:
+    assert isinstance(blank.running_election(), Silent) == blank.uses_plugins
+
+
 def test_sequencer_that_is_not_serving_rejects_requests(blank: Sequencer) -> None:
     commands = (OpenCommand(5, "till"),)
     (rejected,) = blank.step(events.Submit(commands), 1)
