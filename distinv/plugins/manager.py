@@ -292,7 +292,8 @@ class Plugins:
 @cache
 def _warn_once(problem: str) -> None:
     """Log a problem once per process, because a program may create several registries."""
-    LOGGER.warning("%s", problem)
+    # An undecodable file name in the error would make a log file reject the whole line.
+    LOGGER.warning("%s", problem.encode(errors="backslashreplace").decode())
 
 
 def plugins_with(plugins: Iterable[object]) -> Plugins:

@@ -421,7 +421,7 @@ def test_broken_plugin_warns_once_and_fails_only_if_selected(
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path) -> None:
+async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path, caplog) -> None:
     install(site, "unloadable", "raise OSError('\\udcff' + 'long' * 9000)")
     install(site, "auditor", hook("observers(): return {'audit': lambda context: 1 / 0}"))
     async with MemoryCluster(1) as cluster, cluster.client() as client:
@@ -431,6 +431,7 @@ async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path
     observer, unloadable = reply.plugin_failures
     assert observer.startswith("the observer audit failed to start")
     assert "unloadable 1.2 cannot be loaded" in unloadable
+    assert b"\\udcfflong" in caplog.text.encode()
     with pytest.raises(PluginError, match="the observer audit failed to start"):
         Cluster("shop", data_dir=site / "data", plugins=[sys.modules["auditor"]])
 
