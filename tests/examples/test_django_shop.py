@@ -6,6 +6,7 @@ After every test, one run of the reconciler must make money, orders and stock ag
 from __future__ import annotations
 
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -35,6 +36,8 @@ from django_shop import checkout, payments, variants, views
 from django_shop.models import Order
 from django_shop_check import __main__ as check
 from django_shop_check.audit import audit_money, audit_stock
+
+time.tzset()  # Django has switched the process to its default time zone.
 
 OPENING = {"MUG": 3, "VASE": 1}
 LAST_UNIT = {"VASE": 1}
