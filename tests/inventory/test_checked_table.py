@@ -147,3 +147,41 @@ def test_bulk_scan_of_an_intact_table_checks_no_row_singly(database):
     table.put(rows)
     table.checked = pytest.fail
     assert list(table.bulk_scan()) == rows
+
+
+def test_bulk_find_in_an_intact_table_checks_no_row_singly(database):
+    table = new_table(database, complete=True)
+    names = ["ä😀", '"\\', "007", "7", "null", ""]
+    rows = [(name, 1, 2**63 - 1 - at) for at, name in enumerate(names)]
+    table.put([*rows, ("7", 2, 0), ("other", 1, 0)])
+    table.find_many = pytest.fail
+    assert list(table.bulk_find(["absent", *names], 1)) == rows
+    assert list(table.bulk_find(names, 3)) == []
+
+
+@pytest.mark.parametrize("value", ["1", "0.0", "'0'", "NULL", "x'ff'", "9e999"])
+def test_bulk_find_reports_a_damaged_value(database, value):
+    table = new_table(database, complete=True)
+    table.put([("a", 1, 0), ("b", 1, 0)])
+    database.execute(f"UPDATE t SET value = {value} WHERE name = 'b'")
+    with pytest.raises(StoreDamaged, match=r"row \('b', 1\)"):
+        table.bulk_find(["a", "b"], 1)
+
+
+@pytest.mark.parametrize("key", [("b", 1), ("a", 2)])
+def test_bulk_find_reports_a_damaged_key(database, key):
+    table = new_table(database, complete=True)
+    table.put([("a", 1, 0)])
+    database.execute("UPDATE t SET name = ?, number = ?", key)
+    with pytest.raises(StoreDamaged):
+        table.bulk_find(["a", "b"], key[1])
+
+
+@pytest.mark.parametrize("lacking", ["checksums", "json"])
+def test_bulk_find_works_without(database, lacking):
+    table = new_table(database, complete=lacking != "checksums")
+    rows = [("a", 1, 5), ("b", 1, 6)]
+    table.put(rows)
+    if lacking == "json":
+        database.execute("CREATE TABLE json_each (unused)")  # This hides the function.
+    assert list(table.bulk_find(["a", "b", "c"], 1)) == rows

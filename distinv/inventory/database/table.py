@@ -56,6 +56,7 @@ _from_bytes = int.from_bytes
 _low_bits = Struct("<I").unpack_from
 _encode = msgspec.msgpack.Encoder().encode
 _decode_key = msgspec.msgpack.Decoder(Key).decode
+_decode_column = msgspec.json.Decoder(Column).decode
 
 
 class Summary(msgspec.Struct, array_like=True, gc=False):
@@ -136,6 +137,33 @@ class Table:
                 if stored[-1] != hashed & CHECKSUM_MASK:
                     self.checked(stored)  # This accepts only a plain row.
                 yield row, hashed
+
+    def bulk_find(self, values: Sequence[Any], *rest: Any) -> Iterable[Row]:
+        """Return the rows of `find_many`, but faster for hundreds of rows that contain no blobs.
+
+        Each column crosses from SQLite as one JSON array, which is cheaper than single values.
+        The keys are not fetched, because the checksums cover them. At any doubt, `find_many` takes
+        over. It accepts plain rows, and reports damage.
+        """
+        first, *others = self._definition.key
+        conditions = "".join([f" AND stored.{column} = ?" for column in others])
+        fetched = (*self._definition.values, "checksum")
+        arrays = ", ".join([f"json_group_array(stored.{column})" for column in fetched])
+        select = (
+            f"SELECT json_group_array(wanted.key), {arrays} FROM json_each(?) AS wanted"
+            f" CROSS JOIN {self.name} AS stored ON stored.{first} = wanted.value{conditions}"
+        )
+        wanted = msgspec.json.encode(values).decode()
+        if found := self._json_columns(select, wanted, *rest):
+            positions, *value_columns, checksums = found
+            columns = [tuple([values[position] for position in positions])]
+            columns += [(value,) * len(positions) for value in rest]
+            columns += value_columns
+            if checksums == self._checksums_of(columns):
+                return zip(*columns)
+        by_key = {self.key_of(row): row for row, _ in self.find_many(values, *rest)}
+        keys = [(value, *rest) for value in values]
+        return [by_key[key] for key in keys if key in by_key]
 
     def get_many(self, keys: Sequence[Any]) -> dict[Any, Row]:
         """Return the rows that exist, by key. The key must have a single column."""
@@ -247,6 +275,21 @@ class Table:
                 yield zip(*columns)
                 reached = self.key_of(batch[-1])
         yield self.after(reached) if reached else self.scan(first)
+
+    def _json_columns(self, select: str, *values: Any) -> list[Column] | None:
+        """Return the JSON arrays that a query selects, or None if JSON cannot be used.
+
+        Before version 3.38, SQLite may be built without JSON. A damaged value may not fit JSON.
+        """
+        try:
+            (arrays,) = self._database.execute(select, values).fetchall()
+            return list(map(_decode_column, arrays))
+        except msgspec.DecodeError:
+            return None
+        except sqlite3.OperationalError as error:
+            if getattr(error, "sqlite_errorcode", None) != sqlite3.SQLITE_ERROR:
+                raise  # A disk error, for example, may have ended the transaction.
+            return None
 
     def _checksums_of(self, columns: list[Column]) -> Column:
         """Return the checksums of many rows. This repeats `hash_of`, to save a call per row."""

@@ -22,7 +22,7 @@ from distinv.inventory.state.thresholds import keeps_signals, signals_of
 CROSSED_AT_ONCE = 1_000
 """Number of items whose signals fit into one ledger row."""
 _READ_AT_ONCE = 500
-"""SKUs per statement. Before version 3.32, SQLite allows only 999 values in a statement."""
+"""SKUs per batch. Their levels should stay in SQLite's cache from one location to the next."""
 _LOCATIONS_SAMPLED = 8
 _ITEMS_PER_LEVEL = 1.25
 """Up to this ratio, checking all reorder points is cheaper than reading a location's levels."""
@@ -145,15 +145,15 @@ def _still_needed(tables: Tables, needed: dict[str, int], location: LocationCell
 
     The rows that SQL finds are checked. A row that it misses only leaves its item in doubt.
     """
-    remaining = {}
-    unseen = dict(needed)
-    where = f"WHERE location = ? AND sku IN ({', '.join('?' * len(needed))})"
-    for row in tables.database.levels.select(where, location.name, *needed):
-        if row[1] == location.name:
-            units = unseen.pop(row[0], 0) - tables.available_in(row)
-            if units > 0:
-                remaining[row[0]] = units
-    return remaining | unseen
+    remaining = needed.copy()
+    for row in tables.database.levels.bulk_find(list(needed), location.name):
+        sku = row[0]
+        units = needed[sku] - tables.available_in(row)
+        if units > 0:
+            remaining[sku] = units
+        else:
+            del remaining[sku]
+    return remaining
 
 
 def _closed_with_most_items(
