@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections import Counter
+from contextlib import closing, suppress
 from random import Random
 
 import pytest
@@ -11,6 +13,7 @@ from history_kit import History, count, receive, reverse, sell
 from distinv import CountLine, InventoryStore, calls, to_json
 from distinv.api import query_builders
 from distinv.api.watching import Watch
+from distinv.errors import StoreDamaged
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import ledger_facts, ledger_references
@@ -128,6 +131,8 @@ def test_return_with_a_reference_is_explained_without_reading_its_sale(monkeypat
     monkeypatch.setattr(Outlines, "get", recording_get)
     (entry,) = ledger(history, since=returned)
     assert (entry.breakdown, entry.reference, entry.reverses) == ({"returned": 2}, "R", sale)
+    assert read == []
+    assert to_json(ledger(history, since=returned, sku="MUG")) == to_json([entry])
     assert read == [returned]
 
 
@@ -204,6 +209,24 @@ def test_frequent_reference_finds_later_undos(monkeypatch):
     assert len(ledger(history, reference="other")) == 16
 
 
+@pytest.mark.parametrize("table", ["reversals", "partial_reversals"])
+@pytest.mark.parametrize("damage", ["UPDATE {} SET by_seq = by_seq + 4096", "DELETE FROM {}"])
+def test_damaged_link_never_hides_an_undo_of_a_frequent_reference(tmp_path, table, damage):
+    path = tmp_path / "shop.db"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+        seqs = [store.receive({"MUG": 5}, reference="PO").seq for _ in range(110)]
+        store.reverse(seqs[3])
+        store.reverse(seqs[4], {"MUG": 2}, reason="correction")
+        expected = list(store.iter_ledger(reference="PO"))
+    assert len(expected) == 112
+    with closing(sqlite3.connect(path)) as database, database:
+        assert database.execute(damage.format(table)).rowcount
+    with InventoryStore(path) as store, suppress(StoreDamaged):
+        assert list(store.iter_ledger(reference="PO")) == expected
+        assert list(store.iter_ledger(reference="PO", newest_first=True)) == expected[::-1]
+
+
 def test_undo_of_archived_command_has_unknown_cause():
     history = stocked(keys_kept_us=1)
     sale = history.run(sell(3))
@@ -272,7 +295,7 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
     monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 3)
     monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1 + seed)
-    monkeypatch.setattr(ledger_references, "_SKIPPED_SEQS_MAX", 2)
+    monkeypatch.setattr(ledger_references, "_LINK_COST", 1 + seed % 2)
     random = Random(seed)
     history = stocked()
     seqs = [history.run(sell(9))]

@@ -22,7 +22,6 @@ from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
 from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
-from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import Skip
 from distinv.inventory.state.tables import Tables
@@ -85,7 +84,7 @@ def _fill_from_records(
     for record in records:
         if record.seq != page.begun:
             scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
-        if page.add(list(enumerate(ledger_rows(record)))):
+        if page.add(list(enumerate(ledger_rows(record))), record):
             break
         blocks_read = reader.blocks_read
         if scanned >= limits.page_scan_rows:
@@ -127,7 +126,7 @@ class _Page:
         self._room_bytes = limits.page_bytes
         self._last: tuple[int, int] | None = None
 
-    def add(self, entries: Entries) -> bool:
+    def add(self, entries: Entries, record: Record | None = None) -> bool:
         """Add a command's entries. If the page becomes full, set `next` and return True."""
         query = self._query
         for line, row in reversed(entries) if query.newest_first else entries:
@@ -138,7 +137,7 @@ class _Page:
                 continue
             facts = None
             if row.kind in KINDS_WITH_FACTS and self._source is not None:
-                facts = self._source.of(row, line)
+                facts = self._source.of(row, line, record)
             reference = row.reference
             if facts is not None and facts.reference:
                 reference = facts.reference
@@ -195,10 +194,8 @@ def _records(
         return iter(())
     if query.reference is None:
         return reader.records(first, last, newest_first=newest_first)
-    if facts is None:
-        ledger = tables.ledger
-        seqs = ledger.seqs_of_reference(query.reference, first, last, newest_first=newest_first)
-    else:
-        search = ReferenceSearch(tables, query.reference)
-        seqs = search.seqs(first, last, query.limit, newest_first=newest_first)
+    if facts is not None:
+        search = facts.search(query.reference)
+        return search.records(first, last, query.limit, newest_first=newest_first)
+    seqs = tables.ledger.seqs_of_reference(query.reference, first, last, newest_first=newest_first)
     return filter(None, map(reader.record, seqs))

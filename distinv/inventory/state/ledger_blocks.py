@@ -84,10 +84,12 @@ class LedgerReader:
         return row if row[0] == seq else None
 
     def distant_row(self, seq: int, cache: dict[int, Row]) -> Row | None:
-        """Like `row`, but keep the cached block, to which the page that is being read returns."""
+        """Like `row`, but keep the cached block and `blocks_read`, which belong to the page."""
         block = self._block
+        blocks_read = self.blocks_read
         row = self.row(seq, cache)
         self._block = block
+        self.blocks_read = blocks_read
         return row
 
     def records(

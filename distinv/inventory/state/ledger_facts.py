@@ -12,12 +12,15 @@ from msgspec.structs import asdict, replace
 from distinv._util.work import reporting_work
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.protocol.causes import UNKNOWN
+from distinv.inventory.protocol import causes
 from distinv.inventory.protocol.history import (
     COUNT,
     KIND_NAMES,
+    RETURNED,
     Kind,
+    PartlyReversed,
     Record,
+    Reversed,
     decode_effects,
     ledger_rows,
 )
@@ -33,6 +36,7 @@ from distinv.inventory.protocol.queries import (
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
+from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.ledger_reversals import Tracer
 from distinv.inventory.state.tables import Tables
 
@@ -57,8 +61,16 @@ class LedgerFacts:
         """Return a command's cache key. Archiving an original changes its reversals' facts."""
         return seq, self._tables.ledger.horizon.seq
 
-    def of(self, row: LedgerRow, number: int) -> EntryFacts | None:
-        """Return the facts of an entry, given its index among the entries of its command."""
+    def search(self, reference: str) -> ReferenceSearch:
+        return ReferenceSearch(self._tables, self._outlines, reference)
+
+    def of(self, row: LedgerRow, number: int, record: Record | None = None) -> EntryFacts | None:
+        """Return the facts of an entry, given its index among the entries of its command.
+
+        The command's `record`, if the caller has it, saves reading the usual return again.
+        """
+        if record is not None and (facts := _of_plain_return(row, record)):
+            return facts
         cached = self._commands.get(self._key(row.seq))
         if cached is not None:
             return cached.entries[number]
@@ -88,7 +100,7 @@ class LedgerFacts:
         return EntryFacts(counted_us=step.counted_us)
 
     def _of_already_counted(self, outline: Outline, level: LevelKey) -> EntryFacts | None:
-        if outline.cause != UNKNOWN:
+        if outline.cause != causes.UNKNOWN:
             return None  # The command reverses nothing.
         reference = Tracer(self._outlines, level).reference_of_already_counted(outline.seq)
         return EntryFacts(reference=reference)
@@ -130,6 +142,19 @@ class LedgerFacts:
         size_bytes = min(_ENTRY_BYTES * len(facts), _CACHED_BYTES // 2)
         self._commands.put(self._key(row.seq), command, size_bytes)
         return command if any(facts) else None
+
+
+def _of_plain_return(row: LedgerRow, record: Record) -> EntryFacts | None:
+    """Return the facts if the command only restocks one line, under a reference of its own."""
+    effect = record.effects[0]
+    if len(record.effects) > 1 or len(effect.lines) > 1:
+        return None
+    if not isinstance(effect.subject, (Reversed, PartlyReversed)):
+        return None
+    is_return = effect.is_return or effect.about.reason == RETURNED
+    if is_return and row.delta > 0 and row.reference:
+        return EntryFacts(effect.subject.seq, {causes.RETURNED: row.delta})
+    return None
 
 
 def _shortened(history: History, length: int) -> History:

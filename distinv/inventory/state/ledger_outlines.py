@@ -45,6 +45,9 @@ _STEP_BYTES = 400
 _LEVEL_BYTES = 400
 _TIME_BYTES = 120
 _ROW_BYTES = 200
+_ARRAY_OF_ONE = 0x91
+"""First byte of a row with one effect. The effect's array header and its kind follow."""
+_REVERSE = Kind.REVERSE.value
 
 
 class _Effect(msgspec.Struct, array_like=True, gc=False):
@@ -64,6 +67,11 @@ class _EffectStart(msgspec.Struct, array_like=True, gc=False):
     kind: int
 
 
+class _EffectAbout(_EffectStart, gc=False):
+    about: Metadata
+
+
+_decode_abouts = msgspec.msgpack.Decoder(list[_EffectAbout]).decode
 _decode_effects = msgspec.msgpack.Decoder(list[_Effect]).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
 _decode_line = msgspec.msgpack.Decoder(LineEffect).decode
@@ -253,6 +261,20 @@ def has_kind(body: bytes, kinds: frozenset[int]) -> bool:
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
     return not kinds.isdisjoint([start.kind for start in starts])
+
+
+def may_inherit_reference(body: bytes) -> bool:
+    """Return whether a row has a reversal, and an effect without a reference."""
+    try:
+        if body[0] == _ARRAY_OF_ONE and body[2] != _REVERSE:
+            return False  # This rules out most rows without decoding them.
+        effects = _decode_abouts(body)
+    except (msgspec.MsgspecError, ValueError, IndexError, RecursionError):
+        return True  # Reading the outline reports the damage.
+    for effect in effects:
+        if not effect.about.reference:
+            return _REVERSE in [each.kind for each in effects]
+    return False
 
 
 def _outline(seq: int, body: bytes) -> Outline:
