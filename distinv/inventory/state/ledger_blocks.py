@@ -122,11 +122,8 @@ class LedgerReader:
         if not self._has_blocks:
             return tail
         blocks = self._blocks(first, last, newest_first)
-        rows = (
-            row
-            for block in blocks
-            for row in self._inflate(*block)[:: -1 if newest_first else 1]
-            if first <= row[0] <= last
+        rows = chain.from_iterable(
+            _in_range(self._inflate(*block), first, last, newest_first) for block in blocks
         )
         return chain(tail, rows) if newest_first else chain(rows, tail)
 
@@ -224,6 +221,11 @@ class LedgerWriter:
             rows.append(row)
             bytes_left -= len(row[3])
         return rows, True
+
+
+def _in_range(block: list[Row], first: int, last: int, newest_first: bool) -> list[Row]:
+    rows = block[bisect_left(block, (first,)) : bisect_left(block, (last + 1,))]
+    return rows[::-1] if newest_first else rows
 
 
 def _deflate(rows: Sequence[Row]) -> bytes:

@@ -49,10 +49,10 @@ class ReferenceSearch:
         """
         if not self._links:
             return self._read(self._booked(first, last, newest_first))
-        found = self._forwards(first, last, _FEW_COMMANDS)
-        if found is None:
-            return self._in_batches(first, last, limit, newest_first)
-        return self._read(sorted(found, reverse=newest_first))
+        oldest = list(islice(self._booked(0, last), _FEW_COMMANDS))
+        if len(oldest) < _FEW_COMMANDS:
+            return self._forwards(first, last, oldest, newest_first)
+        return self._in_batches(max(first, oldest[0]), last, limit, newest_first)
 
     def _read(self, seqs: Iterable[int]) -> Iterator[Record]:
         return filter(None, map(self._ledger.reader.record, seqs))
@@ -88,16 +88,17 @@ class ReferenceSearch:
         too_many = other_rows // _LINK_COST
         if any(table.seems_longer_than(too_many) for table in self._links):
             too_many = other_rows // _FORWARD_COST
-        found = self._forwards(first, last, too_many) if too_many > len(booked) else None
-        if found is None:
-            return self._backwards(first, last, booked, newest_first)
-        return self._read(sorted(found, reverse=newest_first))
+        if too_many > len(booked):
+            all_booked = list(islice(self._booked(0, last), too_many))
+            if len(all_booked) < too_many:
+                return self._forwards(first, last, all_booked, newest_first)
+        return self._backwards(first, last, booked, newest_first)
 
-    def _forwards(self, first: int, last: int, too_many: int) -> set[int] | None:
-        """Return the candidates in a range, or None if the reference has `too_many` commands."""
-        new = list(islice(self._booked(0, last), too_many))
-        if len(new) == too_many:
-            return None
+    def _forwards(
+        self, first: int, last: int, all_booked: list[int], newest_first: bool
+    ) -> Iterator[Record]:
+        """`all_booked` are the commands with the reference, including those before `first`."""
+        new = all_booked
         found = set(new)
         while new:
             reversers: set[int] = set()
@@ -105,19 +106,22 @@ class ReferenceSearch:
                 reversers.update(_reversers(table, new))
             new = [seq for seq in sorted(reversers - found) if seq <= last]
             found.update(new)
-        return {seq for seq in found if seq >= first}
+        in_range = [seq for seq in found if seq >= first]
+        return self._read(sorted(in_range, reverse=newest_first))
 
     def _backwards(
         self, first: int, last: int, booked: set[int], newest_first: bool
     ) -> Iterator[Record]:
         rows = self._ledger.reader.rows(first, last, newest_first=newest_first)
         for seq, time_us, actor, body in rows:
-            if seq in booked or (may_inherit_reference(body) and self._leads_to_reference(seq)):
+            if seq in booked or (
+                may_inherit_reference(body) and self._leads_to_reference(seq, body)
+            ):
                 yield Record(seq, time_us, actor, decode_effects(seq, body))
 
-    def _leads_to_reference(self, seq: int) -> bool:
+    def _leads_to_reference(self, seq: int, body: bytes) -> bool:
         """Return whether a series of reversals leads from a command to one with the reference."""
-        self._outlines.focus_on(seq)
+        self._outlines.focus_on_row(seq, body)
         seqs = {seq}
         for _ in range(DEPTH_MAX + 1):
             outlines = filter(None, map(self._outlines.get, sorted(seqs)))
