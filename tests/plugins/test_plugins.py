@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import tempfile
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -56,9 +57,11 @@ def install(directory: Path, name: str, source: str, *, module: str | None = Non
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A directory for fake distributions, whose modules are unloaded after the test."""
-    monkeypatch.syspath_prepend(str(tmp_path))
-    yield tmp_path
-    for file in tmp_path.glob("*.py"):
+    # The registry is cached by `sys.path`, and pytest reuses the names of deleted directories.
+    directory = Path(tempfile.mkdtemp(dir=tmp_path))
+    monkeypatch.syspath_prepend(str(directory))
+    yield directory
+    for file in directory.glob("*.py"):
         sys.modules.pop(file.stem, None)
 
 
