@@ -196,6 +196,29 @@ def test_bookings_that_release_0_4_stored_are_sent(shop):
     assert shop.client.resolve("old").levels[0].on_hand == 9
 
 
+def test_queue_that_release_0_5_stored_is_sent(shop):
+    phone = shop.phone("/")
+    now = phone.page.evaluate("clock.now()")
+    offsets = {"calendarOffset": 0, "stopwatchOffset": now, "stopwatchId": 0.5}
+    booking = {
+        "id": "page-1",
+        "type": "booking",
+        "url": "/ui/scan",
+        "fields": "kind=sale&location=main",
+        "steps": [{"code": "MUG"}],
+        "lines": [],
+        "fixed": {"kind": "sale", "location": "main", "key": "old", "do": "book"},
+        "label": "Sale",
+        "owner": "anonymous",
+        "stamp": {"byStopwatch": now, "byCalendar": now, **offsets},
+        "status": "waiting",
+    }
+    phone.page.evaluate("text => sessionStorage.setItem('queue /', text)", json.dumps([booking]))
+    phone.open("/ui/scan")
+    phone.settle()
+    assert shop.client.resolve("old").levels[0].on_hand == 9
+
+
 def test_typed_time_is_used_without_its_button(shop):
     shop.client.purchase({"MUG": 1, "CUP": 2, "JUG": 3})
     phone = shop.phone(COUNT)

@@ -1,0 +1,83 @@
+"""The stored formats that release 0.5 added or extended. Never edit a sample: add another.
+
+A round trip cannot notice a change that affects both the writer and the reader.
+"""
+
+from __future__ import annotations
+
+import tomllib
+
+import msgspec
+
+from distinv.credentials.claims import Claims
+from distinv.files.reviewing.saved_layouts import config_folder
+from distinv.inventory.database import opening
+from distinv.inventory.database.contents import StoreState
+from distinv.inventory.state.landmark_index import LANDMARK_KINDS, landmark_text
+from distinv.layout import Layout
+from distinv.web.page.upload_layouts import layouts_of
+
+STATE_OF_SCHEMA_7 = """
+index ballot hash time_us seq keys digest_sum voters_index voters_ballot voters keys_recorded_from
+protocol limits keys_forgotten_to revoked skips dropped_keys indexed_after keys_expired_us horizon
+archived_before plugins chosen_limits summaries open_rows last_row history_digest salvage
+repeated_commits landmarks_after
+"""
+
+LAYOUT_OF_0_5 = """
+kind = "set"
+format = "xlsx"
+decimal = ","
+sheet = "Week 1"
+negative_stock = "zero"
+titles = { "North" = "main" }
+other_sheets = ["Week 2"]
+free_text = ["Town"]
+decided = ["sheet"]
+
+[columns]
+"Item no." = "sku"
+"Stock" = "on_hand"
+"Town" = "ignore"
+"Date" = "ignore"
+
+[times]
+"Date" = "ignore"
+
+[guessed]
+decimal = "."
+"columns.Item no." = "sku"
+"""
+
+
+def test_state_row_keeps_the_field_positions_of_schema_7() -> None:
+    released = tuple(STATE_OF_SCHEMA_7.split())
+    assert StoreState.__struct_fields__[: len(released)] == released
+
+
+def test_landmarks_are_indexed_as_in_schema_7() -> None:
+    assert landmark_text("main") == "\0\0main"
+    assert sorted(LANDMARK_KINDS) == [4, 18, 20, 30]
+
+
+def test_staged_balances_are_stored_as_in_schema_7() -> None:
+    key = opening.balance_key("items", "MUG")
+    staged = opening._Staged(reads_left=1, writes_left=2, unread=[key], bodies={key: None})
+    stored_key = ("items", b"\xa3MUG")
+    stored = msgspec.msgpack.encode([1, 2, [stored_key], {stored_key: None}])
+    assert msgspec.msgpack.encode(staged) == stored
+    assert opening._STAGE_KEY == ("", b"")
+
+
+def test_layout_of_0_5_keeps_its_settings_decisions_and_guesses() -> None:
+    layout = Layout.from_toml(LAYOUT_OF_0_5)
+    assert tomllib.loads(layout.to_toml()) == tomllib.loads(LAYOUT_OF_0_5)
+    assert set(filter(layout.is_decision, layout.entries())) == {"sheet", "decimal"}
+    assert set(filter(layout.is_guess, layout.entries())) == {"columns.Item no."}
+
+
+def test_page_looks_for_layouts_in_the_folders_of_0_5() -> None:
+    page = config_folder() / "layouts" / "page"
+    clerk = Claims("Zoë", rights=1, locations=("north", "main"))
+    assert layouts_of(clerk).folder == page / "c4ff3bfd61ca92f6fcea783e89c0c3eb"
+    assert layouts_of(None).folder == page / "cluster-key"
