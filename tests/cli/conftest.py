@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from anyio.from_thread import start_blocking_portal
 from command_line import CommandLine
+from support.paused_loop import on_paused_loop
 
 from distinv.testing.processes import ServerProcesses
 
@@ -20,12 +20,7 @@ def distinv(capsys: pytest.CaptureFixture[str]) -> CommandLine:
 @pytest.fixture(scope="session")
 def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
     """A cluster of one server process, shared by all tests in this folder."""
-    with (
-        start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(
-            ServerProcesses(1, cluster="cli", program=quick_program)
-        ) as servers,
-    ):
+    with on_paused_loop(ServerProcesses(1, cluster="cli", program=quick_program)) as servers:
         yield servers
 
 

@@ -87,7 +87,6 @@ class Rig:
     descriptor = DESCRIPTOR
 
     def __init__(self, patch):
-        patch.setattr(selectors.DefaultSelector, "select", lambda _, timeout: self._poll(timeout))
         patch.setattr(lending, "native_lock", lambda: Lock(self._sleep, self.woken))
         patch.setattr(lending, "monotonic_us", lambda: NOW)
         self.session = Session("first")
@@ -99,6 +98,8 @@ class Rig:
         self.sleeps, self.handed_back, self.wakes = [], [], 0
         self.loan, self._steps, self._is_caller = None, [], False
         self.lender = Lender(lambda: self if self.is_open else None, self._wake)
+        # A patch of the selector's class would also reach the event loops of other threads.
+        patch.setattr(self.lender, "_poll", self._poll)
 
     def sleep(self, *steps, timeout=1):
         """Let the loop sleep once, and run one step whenever it waits."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import anyio
 import pytest
-from anyio.from_thread import start_blocking_portal
+from support.paused_loop import on_paused_loop
 
 from distinv.testing.log_services import LogService, is_installed, log_service
 
@@ -14,10 +14,7 @@ from distinv.testing.log_services import LogService, is_installed, log_service
 def running(kind: str) -> Iterator[LogService]:
     if not is_installed(kind):
         pytest.skip(f"{kind} is not installed")
-    with (
-        start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(log_service(kind, nodes=1)) as service,
-    ):
+    with on_paused_loop(log_service(kind, nodes=1)) as service:
         yield service
 
 
