@@ -24,7 +24,7 @@ from distinv.cli.files import commands as files
 from distinv.cli.help import HelpFormatter, add_in_groups
 from distinv.cli.inventory import catalog, counts, queries, reservations, stock, watch
 from distinv.cli.maintenance import archive, recovery, salvage, verify
-from distinv.cli.output import LogFormatter, print_json, say
+from distinv.cli.output import LogFormatter, PrintFailed, print_json, printing, say
 from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
 from distinv.cli.serving import serve, web
 from distinv.cli.trials import demo, simulate, torture
@@ -151,10 +151,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print_json({"error": describe(InvalidRequest(*end.__notes__))})
         raise
     except OSError as error:  # The help was piped to a program that has exited.
-        return _output_failed(error)
+        return _report_os_error(error)
     try:
         status: int = options.run(options)
-        sys.stdout.flush()
+        with printing():
+            sys.stdout.flush()
         return status
     except DistinvError as error:
         ended = isinstance(error, Unavailable | OutcomeUnknown | PermissionDenied)
@@ -167,7 +168,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         _report_interrupted(options)
         return 128 + signal.SIGINT
     except OSError as error:
-        return _output_failed(error)
+        return _report_os_error(error)
     except MemoryError:  # Python would exit with status 1, which `verify` uses for a damaged store.
         say("distinv: out of memory; run the command again with more memory", to=sys.stderr)
         return UNAVAILABLE
@@ -189,9 +190,12 @@ def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:
     return getattr(record, "notice", None) != "wrong_key"
 
 
-def _output_failed(error: OSError) -> int:
+def _report_os_error(error: OSError) -> int:
     if error.filename is not None:
         raise error  # The error concerns a file, not standard output.
+    if not isinstance(error, PrintFailed | BrokenPipeError):
+        say(f"distinv: {type(error).__name__}: {error}", to=sys.stderr)
+        return UNAVAILABLE  # The command may have been applied.
     # Redirect the output, or Python would report the error again when it flushes at exit.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):  # The reading program has exited.

@@ -10,7 +10,8 @@ import argparse
 import json
 import logging
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, TextIO
 
@@ -25,6 +26,21 @@ _WORD_MAX = 16
 """Words up to this length are never split when a table column is wrapped."""
 
 
+class PrintFailed(OSError):
+    """The output cannot be written, for example because the disk is full."""
+
+
+@contextmanager
+def printing() -> Iterator[None]:
+    """Raise PrintFailed for a failed write, so that it can be told from other system errors."""
+    try:
+        yield
+    except BrokenPipeError:
+        raise  # The reading program has exited, which needs no message.
+    except OSError as error:
+        raise PrintFailed(*error.args) from error
+
+
 def print_json(value: object) -> None:
     """Print one line of JSON, escaping control characters and any that stdout cannot encode."""
     text = json.dumps(plain(value), ensure_ascii=False)
@@ -34,7 +50,8 @@ def print_json(value: object) -> None:
         text.encode(sys.stdout.encoding or "utf-8")
     except UnicodeEncodeError:
         text = json.dumps(plain(value))
-    print(text, flush=True)
+    with printing():
+        print(text, flush=True)
 
 
 def sanitize(text: object, out: TextIO | None = None) -> str:
@@ -54,7 +71,8 @@ def sanitize(text: object, out: TextIO | None = None) -> str:
 def say(*lines: object, to: TextIO | None = None) -> None:
     """Print sanitized lines to `to`, or to standard output by default."""
     out = to or sys.stdout
-    print(*[sanitize(line, out) for line in lines], sep="\n", file=out, flush=True)
+    with printing():
+        print(*[sanitize(line, out) for line in lines], sep="\n", file=out, flush=True)
 
 
 def show_lines(
@@ -119,7 +137,8 @@ def print_table(
     ]
     if sys.stdout.isatty() and _draw(table, len(rows), title):
         return
-    _print_plain(table, title)
+    with printing():
+        _print_plain(table, title)
 
 
 def _column(heading: str, values: Sequence[object]) -> _Column:
@@ -181,7 +200,8 @@ def _draw(columns: Sequence[_Column], row_count: int, title: str) -> bool:
         )
     for index in range(row_count):
         table.add_row(*(Text(column.cells[index]) for column in columns))
-    console.print(table, crop=False)
+    with printing():
+        console.print(table, crop=False)
     return True
 
 
@@ -234,4 +254,5 @@ class RunningTable:
         cells = [_cell(value) for value in row]
         for index, text in enumerate(cells):
             self._widths[index] = max(self._widths[index], len(text))
-        print(_aligned(cells, self._widths, self._right), flush=True)
+        with printing():
+            print(_aligned(cells, self._widths, self._right), flush=True)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.options import Commands, add_client, positive, require_extra
-from distinv.cli.output import print_json, sanitize
+from distinv.cli.output import print_json, printing, sanitize
 from distinv.cli.problems import DONE
 from distinv.errors import Unavailable
 
@@ -90,7 +90,8 @@ async def _show_once(options: argparse.Namespace, client: InventoryClient) -> No
         else:
             from rich.console import Console
 
-            Console().print(_view(stock, options, _ROWS_ONCE, None))
+            with printing():
+                Console().print(_view(stock, options, _ROWS_ONCE, None))
 
 
 async def _show_live(options: argparse.Namespace, client: InventoryClient) -> None:
@@ -102,7 +103,7 @@ async def _show_live(options: argparse.Namespace, client: InventoryClient) -> No
 
     seqs: deque[tuple[float, int]] = deque(maxlen=5)
     async with LiveStock(client) as stock:
-        with Live(screen=True, auto_refresh=False) as screen:
+        with printing(), Live(screen=True, auto_refresh=False) as screen:
             while True:
                 try:
                     seqs.append((anyio.current_time(), stock.seq))
