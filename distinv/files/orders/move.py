@@ -4,7 +4,8 @@ The move leaves the ledger behind. See `moved_stock` for how it is recognized.
 
 An order is new if it is dated after the move. Where no date decides, it is new if its number is
 above all those of an earlier import, whose orders were new by their dates or by the user's answer.
-Those numbers must be close together, because a random id can be higher by chance.
+Those numbers must be close together, which shows that the shop numbers its orders in sequence. With
+random ids, a higher number does not mean a later order.
 """
 
 from __future__ import annotations
