@@ -214,11 +214,24 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
         return await backend.send(call, timeout)
     committed_ids = [op.reservation for op in call.operations if isinstance(op, Commit)]
     callers = _callers(backend, committed_ids)
+    value, accepted = await _send_in_doubt(backend, call, timeout, callers)
+    if accepted.replayed and any(op.kind == Kind.RESERVE for op in call.operations):
+        _note_rival(backend, accepted)
+    _count_commits(callers, call, accepted)
+    if accepted.replayed:
+        for attempt in _attempts(backend, *set(committed_ids)):
+            await _check_not_released(attempt, call.idempotency_key, timeout)
+    return value
 
+
+async def _send_in_doubt(
+    backend: Backend, call: Call[T], timeout: Timeout, callers: list[HoldAttempt]
+) -> tuple[T, Accepted]:
+    """Send a command, and leave its commits in doubt unless it certainly was not applied."""
     for attempt in callers:
         attempt.commits_in_doubt += 1
     try:
-        value, accepted = await backend.send(with_outcome(call), timeout)
+        return await backend.send(with_outcome(call), timeout)
     except (Refused, Unavailable):  # Only these errors prove that the command was not applied.
         for attempt in callers:
             attempt.commits_in_doubt -= 1
@@ -228,18 +241,15 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
             for attempt in callers:
                 attempt.keys_in_doubt.append(error.idempotency_key)
         raise
-    if accepted.replayed and any(op.kind == Kind.RESERVE for op in call.operations):
-        _note_rival(backend, accepted)
+
+
+def _count_commits(callers: list[HoldAttempt], call: Call[object], accepted: Accepted) -> None:
+    """Record that the commits of a command, which were in doubt, have been applied."""
     for attempt in callers:
         attempt.commits_in_doubt -= 1
         attempt.commits += 1
         if _was_held(attempt.reservation.id, call, accepted):
             attempt.committed_first = True
-
-    if accepted.replayed:
-        for attempt in _attempts(backend, *set(committed_ids)):
-            await _check_not_released(attempt, call.idempotency_key, timeout)
-    return value
 
 
 def _bucket(reservation_id: int) -> list[HoldAttempt]:

@@ -251,28 +251,38 @@ class Past:
     def _follow(self, key: Key, version: int, chain: int, *, may_skip: bool) -> LevelRow | Search:
         """Search from the level's lines at the seq `version`. For `chain`, see `Search`."""
         seq, _ = self._position
-        links = 0
+        links_until_skip = _LINKS_BEFORE_SKIP if may_skip else 0
         while version:
             if version < self._salvaged:
                 return self._opening(key, version)
             if version <= seq and (level := self._left_by(key, version)):
                 return level
-            lines = self._command(key, version) or next(self._expiries(key, version), None)
-            if not lines:
+            link = self._link_from(key, version, chain)
+            if link is None:
                 return self._opening(key, version)
-            chain = next((found.line.previous for found in lines if found.is_movement), chain)
-            previous = lines[0].line.previous_version or chain
-            if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
-                return self._opening(key, version)
-            version = previous
-            links += 1
-            if may_skip and links == _LINKS_BEFORE_SKIP:
+            version, chain = link
+            links_until_skip -= 1
+            if links_until_skip > 0:
+                continue  # A resumed search does not skip, so this one must not end before it has.
+            if links_until_skip == 0:
                 version, chain = self._skip(key, version, chain)
-                may_skip = False
-            # A resumed search does not skip, so this one must not end before it has.
-            if version > seq and not may_skip and self._is_spent():
+            if version > seq and self._is_spent():
                 return Search(*key, version, chain)
         return LevelRow(*key, 0, 0, 0, 0)
+
+    def _link_from(self, key: Key, version: int, chain: int) -> tuple[int, int] | None:
+        """Return the version and chain before the seq `version`, or None if its lines are gone."""
+        lines = self._command(key, version) or next(self._expiries(key, version), None)
+        if not lines:
+            return None
+        for found in lines:
+            if found.is_movement:
+                chain = found.line.previous
+                break
+        previous = lines[0].line.previous_version or chain
+        if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
+            return None
+        return previous, chain
 
     def _left_by(self, key: Key, version: int) -> LevelRow | None:
         """Return the level as the rows of the seq `version` left it, up to the position."""
