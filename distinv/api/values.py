@@ -165,7 +165,9 @@ _NO_FACTS = queries.EntryFacts()
 def ledger_entries_of(
     rows: Sequence[queries.LedgerRow], facts: Sequence[queries.EntryFacts | None]
 ) -> tuple[LedgerEntry, ...]:
-    """Convert ledger rows. `facts` has an element for each row, or none if the server sent none."""
+    """Convert ledger rows. `facts` has an element for each row, one for all rows, or none."""
+    if len(facts) == 1:
+        facts = [facts[0]] * len(rows)
     if len(facts) != len(rows):
         return tuple(map(ledger_entry_of, rows))
     return tuple(map(ledger_entry_of, rows, facts))
@@ -175,7 +177,9 @@ def ledger_entry_of(row: queries.LedgerRow, facts: queries.EntryFacts | None = N
     if facts is None:
         facts = _NO_FACTS
     breakdown = facts.breakdown
-    if breakdown is None:
+    if facts.cause:
+        breakdown = {facts.cause: row.delta} if row.delta else {}
+    elif breakdown is None:
         breakdown = evident_breakdown(row.kind, row.reason, row.delta)
     occurred = row.occurred_at_us
     counted_us = facts.counted_us

@@ -14,6 +14,7 @@ from distinv import CountLine, InventoryStore, calls, to_json
 from distinv.api import query_builders
 from distinv.api.watching import Watch
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.table import Table
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import ledger_facts, ledger_references
@@ -211,11 +212,14 @@ def test_frequent_reference_finds_later_undos(monkeypatch):
 
 @pytest.mark.parametrize("table", ["reversals", "partial_reversals"])
 @pytest.mark.parametrize("damage", ["UPDATE {} SET by_seq = by_seq + 4096", "DELETE FROM {}"])
-def test_damaged_link_never_hides_an_undo_of_a_frequent_reference(tmp_path, table, damage):
+@pytest.mark.parametrize("gap", [0, 20])
+def test_damaged_link_never_hides_an_undo_of_a_frequent_reference(tmp_path, table, damage, gap):
     path = tmp_path / "shop.db"
     with InventoryStore(path) as store:
         store.put_item("MUG")
         seqs = [store.receive({"MUG": 5}, reference="PO").seq for _ in range(110)]
+        for _ in range(gap):
+            store.receive({"MUG": 1})
         store.reverse(seqs[3])
         store.reverse(seqs[4], {"MUG": 2}, reason="correction")
         expected = list(store.iter_ledger(reference="PO"))
@@ -295,7 +299,6 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
     monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 3)
     monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1 + seed)
-    monkeypatch.setattr(ledger_references, "_LINK_COST", 1 + seed % 2)
     random = Random(seed)
     history = stocked()
     seqs = [history.run(sell(9))]
@@ -332,3 +335,101 @@ def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch
     assert ledger(history, reference="A") == of_reference
     assert ledger(history, reference="A", limit=3) == of_reference
     assert ledger(history, reference="A", limit=2, newest_first=True) == of_reference[::-1]
+
+
+def recorded_calls(monkeypatch, owner, name):
+    recorded = []
+    function = getattr(owner, name)
+
+    def recording(*arguments, **options):
+        recorded.append(arguments)
+        return function(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, recording)
+    return recorded
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+def test_pages_of_a_scattered_reference_look_up_each_command_once(monkeypatch, newest_first):
+    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
+    history = stocked()
+    for _ in range(30):
+        for _ in range(12):
+            history.run(reverse(history.run(receive(1))))
+        history.run(receive(1, reference="PO"))
+    history.run(reverse(history.run(receive(1))))
+    lookups = recorded_calls(monkeypatch, ledger_references, "_reversers")
+    scans = recorded_calls(monkeypatch, Table, "scan")
+    assert len(ledger(history, reference="PO", limit=10, newest_first=newest_first)) == 30
+    assert sum(len(seqs) for _, seqs in lookups) == 30
+    assert not [table for table, *_ in scans if table.name == "reversals"]
+
+
+def test_gap_after_a_frequent_reference_costs_only_its_new_reversals(monkeypatch):
+    history = stocked()
+    seqs = [history.run(receive(1, reference="till")) for _ in range(110)]
+    early_undo = history.run(reverse(seqs[0]))
+    for _ in range(100):
+        history.run(receive(1))
+    query = query_builders.ledger(reference="till", limit=3, newest_first=True)
+    examined = recorded_calls(monkeypatch, ledger_references, "may_inherit_reference")
+    history.read(query)
+    assert len(examined) == 1
+    late_undo = history.run(reverse(seqs[1]))
+    assert [entry.seq for entry in history.read(query)] == [late_undo, early_undo, seqs[-1]]
+    assert len(examined) == 2
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_kept_findings_stay_right_while_the_ledger_changes(seed, monkeypatch):
+    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
+    monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 2)
+    if seed % 3 == 0:
+        monkeypatch.setattr(Table, "seems_longer_than", lambda table, rows: False)
+    random = Random(seed)
+    history = stocked(keys_kept_us=1)
+    seqs = []
+    for turn in range(12):
+        for _ in range(random.randint(2, 25)):
+            seqs.append(history.run(receive(3, reference=random.choice("ABCD"))))
+            outcome = history.attempt(reverse(random.choice(seqs), random.choice([1, None])))
+            if isinstance(outcome, Accepted):
+                seqs.append(outcome.seq)
+        if turn == 8:
+            history.run(history.archiving(seqs[20]))
+            del seqs[:21]
+        entries = ledger(history)
+        for reference in random.choices("ABCD", k=6):
+            since = random.choice(seqs)
+            until = random.choice([seqs[-1], random.randint(since, seqs[-1])])
+            newest_first = random.random() < 0.5
+            limit = random.choice([1, 4, 100])
+            in_range = [entry for entry in entries if since <= entry.seq <= until]
+            expected = [entry for entry in in_range if entry.reference == reference]
+            if newest_first:
+                expected.reverse()
+            query = query_builders.ledger(
+                reference=reference,
+                since=since,
+                until=until,
+                limit=limit,
+                newest_first=newest_first,
+            )
+            assert list(history.read(query)) == expected[:limit]
+
+
+@pytest.mark.parametrize("protocol", [3, 5])
+@pytest.mark.parametrize("reference", [None, "own"])
+def test_watching_a_plain_undo_traces_no_line(monkeypatch, protocol, reference):
+    history = stocked(protocol)
+    lines = dict(zip(history.put_items(3), [1, 2, 3]))
+    delivery = history.run(calls.receive(lines, reference="PO"))
+    moved = history.run(calls.transfer(lines, source="main", destination="attic"))
+    unchanged = history.run(count(1_000))
+    for seq in (unchanged, moved, delivery):
+        history.run(reverse(seq, reference=reference))
+    expected = to_json(ledger(history))
+    traced = recorded_calls(monkeypatch, ledger_facts, "Tracer")
+    assert to_json(watched(history)) == expected
+    assert traced == []
+    assert to_json(ledger(history)) == expected

@@ -649,6 +649,8 @@ class EntryFacts(ArrayStruct, frozen=True):
     reference: str = ""
     """The reference that an entry without one inherits from the entry that it undoes."""
     counted_us: int = 0
+    cause: str = ""
+    """The cause of the whole delta. It replaces `breakdown` in facts that entries share."""
 
 
 class LedgerPageWithFacts(LedgerPage, frozen=True, tag=17):
@@ -661,7 +663,7 @@ class LedgerPageWithFacts(LedgerPage, frozen=True, tag=17):
 class CommandFacts(ArrayStruct, frozen=True):
     seq: int
     entries: tuple[EntryFacts | None, ...]
-    """One element for each of the command's `ledger_rows`."""
+    """One element for each of the command's `ledger_rows`, or one that they all share."""
 
 
 class HistoryWithFacts(History, frozen=True, tag=18):

@@ -35,6 +35,7 @@ from distinv.inventory.protocol.queries import (
 )
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.ledger_cache import SizedCache
+from distinv.inventory.state.ledger_findings import Findings
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.ledger_reversals import Tracer
@@ -44,6 +45,7 @@ _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND
 KINDS_WITH_FACTS = frozenset(KIND_NAMES[kind] for kind in [*sorted(_KINDS), Kind.ALREADY_COUNTED])
 
 _CACHED_BYTES = 16 << 20
+_FINDINGS_CACHED_BYTES = 4 << 20
 _ENTRY_BYTES = 300
 _ROW_BYTES = 50
 _HISTORY_ENTRIES_MAX = 5_000
@@ -56,13 +58,14 @@ class LedgerFacts:
         self._tables = tables
         self._commands: SizedCache[tuple[int, int], CommandFacts] = SizedCache(_CACHED_BYTES)
         """Facts of recently watched commands, so that only the first subscriber pays for them."""
+        self._findings: SizedCache[str, Findings] = SizedCache(_FINDINGS_CACHED_BYTES)
 
     def _key(self, seq: int) -> tuple[int, int]:
         """Return a command's cache key. Archiving an original changes its reversals' facts."""
         return seq, self._tables.ledger.horizon.seq
 
     def search(self, reference: str) -> ReferenceSearch:
-        return ReferenceSearch(self._tables, self._outlines, reference)
+        return ReferenceSearch(self._tables, self._outlines, reference, self._findings)
 
     def of(self, row: LedgerRow, number: int, record: Record | None = None) -> EntryFacts | None:
         """Return the facts of an entry, given its index among the entries of its command.
@@ -73,7 +76,7 @@ class LedgerFacts:
             return facts
         cached = self._commands.get(self._key(row.seq))
         if cached is not None:
-            return cached.entries[number]
+            return cached.entries[number if len(cached.entries) > 1 else 0]
         return self._derive(row, number)
 
     def _derive(self, row: LedgerRow, number: int) -> EntryFacts | None:
@@ -133,15 +136,36 @@ class LedgerFacts:
         if cached is not None:
             return cached if any(cached.entries) else None
         try:
-            record = Record(row.seq, row.time_us, row.actor, decode_effects(row.seq, row.body))
-            entries = reporting_work(ledger_rows(record))
-            facts = tuple([self._derive(entry, number) for number, entry in enumerate(entries)])
+            facts = self._derive_all(row)
         except StoreDamaged:
             return None  # Damage to an old command must not stop those who follow the stock.
         command = CommandFacts(row.seq, facts)
         size_bytes = min(_ENTRY_BYTES * len(facts), _CACHED_BYTES // 2)
         self._commands.put(self._key(row.seq), command, size_bytes)
         return command if any(facts) else None
+
+    def _derive_all(self, row: HistoryRow) -> tuple[EntryFacts | None, ...]:
+        shared = self._of_plain_undo(self._outlines.focus_on_row(row.seq, row.body))
+        if shared is not None:
+            return (shared,)
+        record = Record(row.seq, row.time_us, row.actor, decode_effects(row.seq, row.body))
+        entries = reporting_work(ledger_rows(record))
+        return tuple([self._derive(entry, number) for number, entry in enumerate(entries)])
+
+    def _of_plain_undo(self, outline: Outline) -> EntryFacts | None:
+        """Return the facts of all entries, if the command only undoes lines that are all alike."""
+        if len(outline.steps) != 1:
+            return None
+        (step,) = outline.steps
+        if not step.reverses or step.only_returns:
+            return None
+        original = self._outlines.get(step.reverses)
+        if original is None or original.reference is None:
+            return None
+        if original.cause in (causes.UNKNOWN, causes.SOLD):
+            return None  # Sold goods may be taken back without being restocked.
+        inherited = "" if step.reference else original.reference
+        return EntryFacts(step.reverses, reference=inherited, cause=original.cause)
 
 
 def _of_plain_return(row: LedgerRow, record: Record) -> EntryFacts | None:

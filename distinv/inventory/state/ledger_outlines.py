@@ -190,10 +190,11 @@ class Outlines:
             self._pinned_outlines = {}
             self._pinned_lines = {}
 
-    def focus_on_row(self, seq: int, body: bytes) -> None:
-        """Like `focus_on`, for a caller that has the row, which then is not read again."""
+    def focus_on_row(self, seq: int, body: bytes) -> Outline:
+        """Like `focus_on`, for a caller that has the row. Return the row's outline."""
         self.focus_on(seq)
         self._pinned_outlines[seq] = _outline(seq, body)
+        return self._pinned_outlines[seq]
 
     def get(self, seq: int) -> Outline | None:
         """Return the outline of a command, or None if the command is archived or lost."""
