@@ -185,22 +185,3 @@ def test_bulk_find_works_without(database, lacking):
     if lacking == "json":
         database.execute("CREATE TABLE json_each (unused)")  # This hides the function.
     assert list(table.bulk_find(["a", "b", "c"], 1)) == rows
-
-
-@pytest.mark.parametrize("complete", [False, True])
-def test_without_absent_drops_only_numbers_that_a_link_rules_out(database, complete):
-    table = new_table(database, complete=complete)
-    present = [3, 4, 63, 64, 149]
-    table.put([(name, number, 0) for name in present for number in (1, 2)])
-    numbers = list(range(150))
-    assert table.without_absent(numbers) == (present if complete else numbers)
-
-
-@pytest.mark.parametrize("name", [3, 7, 12])
-@pytest.mark.parametrize("damage", [*DAMAGE, "UPDATE t SET name = name + 1"])
-def test_without_absent_keeps_the_number_of_a_damaged_row(database, damage, name):
-    table = new_table(database, complete=True)
-    table.put([(3, 1, 0), (7, 1, 0), (12, 1, 0)])
-    database.execute(f"{damage} WHERE name = ?", (name,))
-    with suppress(StoreDamaged):
-        assert {3, 7, 12} <= set(table.without_absent(list(range(20))))

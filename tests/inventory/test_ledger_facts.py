@@ -14,7 +14,6 @@ from distinv import CountLine, InventoryStore, calls, to_json
 from distinv.api import query_builders
 from distinv.api.watching import Watch
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.table import Table
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state import ledger_facts, ledger_references
@@ -55,6 +54,7 @@ def booked(history, *steps):
 
 def stocked(protocol=5, **limits):
     history = History(protocol, **limits)
+    history.machine.flush()  # From protocol 5 on, this completes the index of heirs.
     history.run(calls.put_location("attic"), receive(1_000))
     return history
 
@@ -199,9 +199,9 @@ def test_only_the_first_subscriber_pays_for_facts(monkeypatch):
     assert to_json(watched(history)) == to_json(ledger(history)) == first
 
 
-def test_frequent_reference_finds_later_undos(monkeypatch):
-    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
-    history = stocked()
+@pytest.mark.parametrize("protocol", [4, 5])
+def test_frequent_reference_finds_later_undos(protocol):
+    history = stocked(protocol)
     for _ in range(8):
         history.run(reverse(history.run(receive(2, reference="other"))))
         history.run(reverse(history.run(receive(5, reference="PO"))))
@@ -297,8 +297,7 @@ def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
 @pytest.mark.parametrize("seed", range(10))
 def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
-    monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 3)
-    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1 + seed)
+    monkeypatch.setattr(ledger_references, "_FOLLOWED_AT_ONCE", 1 + seed)
     random = Random(seed)
     history = stocked()
     seqs = [history.run(sell(9))]
@@ -351,43 +350,22 @@ def recorded_calls(monkeypatch, owner, name):
 
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_pages_of_a_scattered_reference_look_up_each_command_once(monkeypatch, newest_first):
-    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
-    history = stocked()
+    history = stocked(4)
     for _ in range(30):
         for _ in range(12):
             history.run(reverse(history.run(receive(1))))
         history.run(receive(1, reference="PO"))
     history.run(reverse(history.run(receive(1))))
     lookups = recorded_calls(monkeypatch, ledger_references, "_reversers")
-    scans = recorded_calls(monkeypatch, Table, "scan")
     assert len(ledger(history, reference="PO", limit=10, newest_first=newest_first)) == 30
     assert sum(len(seqs) for _, seqs in lookups) == 30
-    assert not [table for table, *_ in scans if table.name == "reversals"]
-
-
-def test_gap_after_a_frequent_reference_costs_only_its_new_reversals(monkeypatch):
-    history = stocked()
-    seqs = [history.run(receive(1, reference="till")) for _ in range(110)]
-    early_undo = history.run(reverse(seqs[0]))
-    for _ in range(100):
-        history.run(receive(1))
-    query = query_builders.ledger(reference="till", limit=3, newest_first=True)
-    examined = recorded_calls(monkeypatch, ledger_references, "may_inherit_reference")
-    history.read(query)
-    assert len(examined) == 1
-    late_undo = history.run(reverse(seqs[1]))
-    assert [entry.seq for entry in history.read(query)] == [late_undo, early_undo, seqs[-1]]
-    assert len(examined) == 2
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_kept_findings_stay_right_while_the_ledger_changes(seed, monkeypatch):
-    monkeypatch.setattr(ledger_references, "_FEW_COMMANDS", 1)
-    monkeypatch.setattr(ledger_references, "_FORWARD_COST", 1 + seed % 2)
-    if seed % 3 == 0:
-        monkeypatch.setattr(Table, "seems_longer_than", lambda table, rows: False)
+def test_pages_of_a_reference_stay_right_while_the_ledger_changes(seed, monkeypatch):
+    monkeypatch.setattr(ledger_references, "_FOLLOWED_AT_ONCE", 1 + seed)
     random = Random(seed)
-    history = stocked(keys_kept_us=1)
+    history = stocked(4 + seed % 2, keys_kept_us=1)
     seqs = []
     for turn in range(12):
         for _ in range(random.randint(2, 25)):
@@ -399,6 +377,7 @@ def test_kept_findings_stay_right_while_the_ledger_changes(seed, monkeypatch):
             history.run(history.archiving(seqs[20]))
             del seqs[:21]
         entries = ledger(history)
+        assert history.machine.problems() == []
         for reference in random.choices("ABCD", k=6):
             since = random.choice(seqs)
             until = random.choice([seqs[-1], random.randint(since, seqs[-1])])

@@ -9,6 +9,7 @@ import tomllib
 
 import msgspec
 
+from distinv import InventoryStore
 from distinv.credentials.claims import Claims
 from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.inventory.database import opening
@@ -21,7 +22,7 @@ STATE_OF_SCHEMA_7 = """
 index ballot hash time_us seq keys digest_sum voters_index voters_ballot voters keys_recorded_from
 protocol limits keys_forgotten_to revoked skips dropped_keys indexed_after keys_expired_us horizon
 archived_before plugins chosen_limits summaries open_rows last_row history_digest salvage
-repeated_commits landmarks_after
+repeated_commits landmarks_after heirs_missing_from
 """
 
 LAYOUT_OF_0_5 = """
@@ -58,6 +59,14 @@ def test_state_row_keeps_the_field_positions_of_schema_7() -> None:
 def test_landmarks_are_indexed_as_in_schema_7() -> None:
     assert landmark_text("main") == "\0\0main"
     assert sorted(LANDMARK_KINDS) == [4, 18, 20, 30]
+
+
+def test_inherited_references_are_indexed_as_in_schema_7() -> None:
+    with InventoryStore() as store:
+        store.put_item("MUG")
+        store.reverse(store.receive({"MUG": 1}, reference="PO"))
+        rows = list(store.machine._database.ledger_references.scan())
+    assert rows == [(b"\0\0PO", 3), (b"\0\1" + bytes(7) + b"\3PO", 3)]
 
 
 def test_staged_balances_are_stored_as_in_schema_7() -> None:

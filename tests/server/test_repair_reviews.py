@@ -10,6 +10,7 @@ from distinv.entry import ORIGIN
 from distinv.errors import StorageError, StoreDamaged
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.store.comparison import Comparison
+from distinv.wire.batch import ClusterSettings
 from distinv.wire.messages import SAMPLES_MAX, StoreReport
 from distinv.wire.versions import Since
 
@@ -113,6 +114,14 @@ def test_scrub_pauses_briefly_after_a_step_and_long_after_a_pass(rig):
     assert [scrubs_by(second), scrubs_by(third - 1), scrubs_by(third)] == [2, 2, 3]
     rig.repair.on_damage("a bad row")
     assert scrubs_by(third + TIMING.scrub_pause_us) == 3
+
+
+def test_upgrade_ends_the_pause_of_the_scrub(rig):
+    review(rig, START + INTERVAL)
+    rig.machine.cluster_settings = ClusterSettings(Since.HEIR_INDEX)
+    review(rig, START + INTERVAL + 1)
+    review(rig, START + INTERVAL + 2)
+    assert rig.machine.scrubs == 2
 
 
 @pytest.mark.parametrize("is_empty", [False, True])

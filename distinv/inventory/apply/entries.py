@@ -117,6 +117,8 @@ _POSTPONE_US = 3_600 * SECOND
 """Delay before an expiry or a removal that has met damage is tried again."""
 _COMPRESSED_ROWS = 16
 """This many ledger rows in written blocks prolong a commit about as much as one unwritten row."""
+_STANDALONE_BACKFILL_STEPS = 32
+"""Steps of the backfill per command of a standalone store, which has no idle time for them."""
 
 
 class EntryApplier:
@@ -614,13 +616,17 @@ class EntryApplier:
     def scrub(self) -> bool:
         """Check the next few rows, and return whether that completes a pass over the store.
 
-        In an upgraded store, the first steps add the missing checksums. Raises StoreDamaged.
+        In an upgraded store, the first steps add the missing checksums and index entries. Raises
+        StoreDamaged.
         """
         if self._is_converting or self.awaits_verification:
             # Every flush converts some rows. Extra flushes would starve a busy server.
             if self._is_converting and not self._changed:
                 self._changed = True
                 self.flush()
+            return False
+        if self._is_backfilling:
+            self._advance_backfill()
             return False
         with self._reading(may_write=False):
             # After a start, each call also rebuilds a part of the filter that speeds up the lookup
@@ -632,6 +638,28 @@ class EntryApplier:
     @property
     def _is_converting(self) -> bool:
         return self._database.is_converting and not (self.damage or self.awaits_verification)
+
+    @property
+    def _is_backfilling(self) -> bool:
+        """Whether the index of inherited references is incomplete, and may be extended now."""
+        if self._tables.ledger.heirs_missing_from is None or self.damage:
+            return False
+        return self._marked_protocol >= Since.HEIR_INDEX and self._database.has_checksums
+
+    def _advance_backfill(self) -> None:
+        """Write, which takes a step of the backfill. Commit only if no flush is to come anyway."""
+        if self._changed:
+            with self._connection.guard():
+                self._write_or_recover()
+        else:
+            self._changed = True
+            self.flush()
+
+    def _index_heirs(self) -> None:
+        index = self._reader.facts.heir_index
+        index.add_new()
+        if self._changed and self._is_backfilling:  # `_recover` reloads only a changed state.
+            index.backfill(_STANDALONE_BACKFILL_STEPS if self._is_durable else 1)
 
     @contextmanager
     def _reading(self, *, may_write: bool = True) -> Iterator[None]:
@@ -735,6 +763,8 @@ class EntryApplier:
         self._session_rows.write(self._sessions.take_changed())
         if self._is_converting:
             convert_rows(self._database)
+        if tables.ledger.new_reversals or tables.ledger.heirs_missing_from is not None:
+            self._index_heirs()
         state = StoreState(
             *self.position,
             time_us=self.time_us,
@@ -761,6 +791,7 @@ class EntryApplier:
             history_digest=tables.ledger.digest,
             salvage=self._database.state.salvage,
             repeated_commits=tables.reservations.repeated,
+            heirs_missing_from=tables.ledger.heirs_missing_from,
         )
         if self._marked_protocol >= Since.LANDMARKS:  # In an upgrade, `_load` chooses the seq.
             state = msgspec.structs.replace(state, landmarks_after=tables.ledger.landmarks_after)

@@ -33,10 +33,13 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.cells import DIGEST_MODULUS
+from distinv.inventory.state.heir_index import HeirIndex
+from distinv.inventory.state.heir_rows import IS_HEIR_ROW
 from distinv.inventory.state.horizon import NO_HORIZON
 from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex, ReferenceIndex
+from distinv.inventory.state.ledger_outlines import Outlines
 from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.side_tables import decode_quantities
@@ -65,7 +68,11 @@ def problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
     state = read_state(database)
     limits = _limits_of(state, limits)
     yield from quick_problems(database, limits)
-    yield from _run_all(_history_problems(database, state), index_problems(database, state, limits))
+    yield from _run_all(
+        _history_problems(database, state),
+        index_problems(database, state, limits),
+        _heir_problems(database, state, limits),
+    )
 
 
 def quick_problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
@@ -167,6 +174,8 @@ def _counter_problems(state: StoreState) -> Iterator[str]:
         yield "the log time is out of range"
     if state.horizon != NO_HORIZON and not _has_possible_horizon(state):
         yield "the archive horizon is out of range"
+    if not 0 <= (state.heirs_missing_from or 0) <= state.seq + 1:
+        yield "the end of the index of inherited references is out of range"
     salvage = state.salvage
     largest_id = max(salvage.last_reservation, salvage.last_count)
     if not 0 <= salvage.seq <= state.seq or largest_id > COUNT_MAX:
@@ -303,6 +312,12 @@ def _history_problems(database: Database, state: StoreState) -> Iterator[str]:
     yield from _former_unit_problems(database, replay, replayed_after)
 
 
+def _heir_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
+    if state.heirs_missing_from != 0:
+        tables = Tables(database, limits, state)
+        yield from HeirIndex(tables, Outlines(tables)).problems()
+
+
 def _finished_before(database: Database, kind: type[Row], seq: int) -> int:
     rows = getattr(database, _TABLES[kind][1]).scan()
     if kind in (Reversal, PartialReversal):
@@ -368,7 +383,7 @@ def _former_unit_problems(database: Database, replay: Replay, after: int) -> Ite
     indexed change may be missing.
     """
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
-    found = set(database.execute(rows))
+    found = set(database.execute(f"{rows} AND NOT {IS_HEIR_ROW}"))
     first = min([seq for _, seq in found], default=COUNT_MAX)
     expected = {
         (former_unit_key(item.sku, item.unit, item.scale), seq)

@@ -80,6 +80,8 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     repeated_commits: RepeatedCommits | None = None
     landmarks_after: int | None = None
     """Seq after which the reference index lists landmarks, or None before schema 7."""
+    heirs_missing_from: int | None = 0
+    """Seq from which inherited references have yet to be indexed, or None if all are indexed."""
 
     @property
     def unindexed_landmarks_to(self) -> int:

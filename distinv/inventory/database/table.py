@@ -17,7 +17,6 @@ Invariants:
 from __future__ import annotations
 
 import sqlite3
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -173,31 +172,6 @@ class Table:
             if key not in found and (missed := self.get(key)):
                 found[key] = missed
         return found
-
-    def without_absent(self, numbers: list[int]) -> list[int]:
-        """Return the sorted `numbers`, without those that provably start no row's key.
-
-        Only a link rules a number out, so damage cannot hide a row. Absent numbers may remain.
-        """
-        if len(numbers) < BULK_ROWS or not self.summary.complete:
-            return numbers
-        key = ", ".join(self._definition.key)
-        wanted = ", ".join(["(?)"] * _FOUND_AT_ONCE)
-        select = (
-            f"SELECT DISTINCT {key}, previous, checksum FROM (VALUES {wanted})"
-            f" CROSS JOIN {self.name} ON ({key}) = (SELECT {key} FROM {self.name}"
-            f" WHERE {self._definition.key[0]} >= column1 ORDER BY {key} LIMIT 1)"
-        )
-        remaining = []
-        for start in range(0, len(numbers), _FOUND_AT_ONCE):
-            some = numbers[start : start + _FOUND_AT_ONCE]
-            padded = some + [None] * (_FOUND_AT_ONCE - len(some))
-            for stored in self._database.execute(select, padded).fetchall():
-                previous = self._previous(stored)
-                gap_start = bisect_right(some, previous[0]) if previous else 0
-                del some[gap_start : bisect_left(some, stored[0])]
-            remaining += some
-        return remaining
 
     def scan(self, first: Key = (), last: Key = (), *, reverse: bool = False) -> Iterator[Row]:
         """Iterate over the rows from `first` to `last`, inclusive."""

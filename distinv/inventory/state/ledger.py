@@ -195,7 +195,9 @@ def _records(
     if query.reference is None:
         return reader.records(first, last, newest_first=newest_first)
     if facts is not None:
-        search = facts.search(query.reference)
-        return search.records(first, last, query.limit, newest_first=newest_first)
-    seqs = tables.ledger.seqs_of_reference(query.reference, first, last, newest_first=newest_first)
+        seqs = facts.search(query.reference).seqs(first, last, newest_first=newest_first)
+    else:
+        seqs = tables.ledger.seqs_of_reference(
+            query.reference, first, last, newest_first=newest_first
+        )
     return filter(None, map(reader.record, seqs))

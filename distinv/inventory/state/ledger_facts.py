@@ -34,8 +34,8 @@ from distinv.inventory.protocol.queries import (
     row_checksum,
 )
 from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.state.heir_index import HeirIndex
 from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_findings import Findings
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.ledger_reversals import Tracer
@@ -45,7 +45,6 @@ _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND
 KINDS_WITH_FACTS = frozenset(KIND_NAMES[kind] for kind in [*sorted(_KINDS), Kind.ALREADY_COUNTED])
 
 _CACHED_BYTES = 16 << 20
-_FINDINGS_CACHED_BYTES = 4 << 20
 _ENTRY_BYTES = 300
 _ROW_BYTES = 50
 _HISTORY_ENTRIES_MAX = 5_000
@@ -58,14 +57,19 @@ class LedgerFacts:
         self._tables = tables
         self._commands: SizedCache[tuple[int, int], CommandFacts] = SizedCache(_CACHED_BYTES)
         """Facts of recently watched commands, so that only the first subscriber pays for them."""
-        self._findings: SizedCache[str, Findings] = SizedCache(_FINDINGS_CACHED_BYTES)
+        self.heir_index = HeirIndex(tables, self._outlines)
+        self._search: ReferenceSearch | None = None
+        """The latest search. Without the index, each page would otherwise start from scratch."""
 
     def _key(self, seq: int) -> tuple[int, int]:
         """Return a command's cache key. Archiving an original changes its reversals' facts."""
         return seq, self._tables.ledger.horizon.seq
 
     def search(self, reference: str) -> ReferenceSearch:
-        return ReferenceSearch(self._tables, self._outlines, reference, self._findings)
+        self.heir_index.add_new()
+        if self._search is None or not self._search.is_valid_for(reference):
+            self._search = ReferenceSearch(self._tables.ledger, reference)
+        return self._search
 
     def of(self, row: LedgerRow, number: int, record: Record | None = None) -> EntryFacts | None:
         """Return the facts of an entry, given its index among the entries of its command.

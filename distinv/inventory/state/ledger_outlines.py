@@ -105,6 +105,8 @@ class Outline(msgspec.Struct, gc=False):
     reference: str | None
     """The reference that all operations share, or None."""
     has_already_counted: bool
+    entries: int = 0
+    """Number of the command's ledger entries."""
 
     def step_of(self, entry: int) -> Step:
         return self.steps[bisect_right(self.steps, entry, key=_FIRST_ENTRY) - 1]
@@ -291,12 +293,11 @@ def _outline(seq: int, body: bytes) -> Outline:
     outline = Outline(seq, [], UNKNOWN, reference=None, has_already_counted=False)
     causes = set()
     references = set()
-    entries = 0
     for index, effect in enumerate(effects):
         if effect.kind not in DEFAULT_REASONS:
             continue
-        outline.steps.append(_step(seq, index, entries, effect))
-        entries += len(effect.lines)
+        outline.steps.append(_step(seq, index, outline.entries, effect))
+        outline.entries += len(effect.lines)
         if effect.kind == Kind.ALREADY_COUNTED:
             outline.has_already_counted = True
         else:

@@ -18,9 +18,11 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
+from distinv.inventory.database.table import Table
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import Measure, row_checksum
+from distinv.inventory.state.heir_rows import HeirRows
 from distinv.inventory.state.landmark_index import (
     LANDMARK_KINDS,
     LandmarkScan,
@@ -87,6 +89,12 @@ class LedgerTable:
         self._next_sampled = LAST_SEQ if after is None else next_sampled(seq + 1)
         self.landmarks_after = state.unindexed_landmarks_to
         self._landmark_scan = LandmarkScan(self.landmarks_after)
+        self.heirs = HeirRows(database)
+        self.heirs_missing_from = state.heirs_missing_from
+        self.new_reversals: list[tuple[int, bytes]] = []
+        """The seqs and effects of the reversals that `heir_index` has not seen yet."""
+        self.last_reversal = 0
+        """Seq of the last reversal that was added since the store was loaded."""
         self.horizon = state.horizon
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
@@ -117,11 +125,15 @@ class LedgerTable:
 
     def add(self, seq: int, time_us: int, actor: str, effects: list[tuple[Any, ...]]) -> None:
         """Append the effects of an accepted command."""
-        self.new.append((seq, 0, time_us, actor, _encode(effects)))
+        body = _encode(effects)
+        self.new.append((seq, 0, time_us, actor, body))
         may_be_landmark = False
         for effect in effects:
             if effect[0] in LANDMARK_KINDS:
                 may_be_landmark = True
+                if effect[0] == Kind.REVERSE and seq != self.last_reversal:
+                    self.last_reversal = seq
+                    self.new_reversals.append((seq, body))
             if reference := effect[1].reference:
                 if self.index is None:
                     self._references.append((reference, seq))
@@ -159,6 +171,13 @@ class LedgerTable:
             return known
         row = self._database.reversals.get(seq)
         return None if row is None else int(row[1])
+
+    def reversal_tables(self) -> list[Table]:
+        """Return the tables of whole and of partial reversals, omitting an empty one."""
+        tables = [self._database.reversals]
+        if self.index is not None:  # Older schemas have no partial reversals.
+            tables.append(self._database.partial_reversals)
+        return [table for table in tables if table.last_key()]
 
     def mark_reversed(self, seq: int, by: int) -> None:
         self._reversed[seq] = by
@@ -347,6 +366,7 @@ class LedgerTable:
             self._database.ledger_references.delete(row)
         assert self.index is not None, "only protocol 3 can archive"
         self.index.references.delete_until(end[0])
+        self.heirs.delete_until(end[0])
 
     def write(self) -> None:
         """Write the new rows in the open transaction."""

@@ -117,7 +117,7 @@ class Reader:
         self._keys = keys
         self._sessions = sessions
         self._limits = limits
-        self._facts = LedgerFacts(tables)
+        self.facts = LedgerFacts(tables)
         self._client_protocol = NEWEST_PROTOCOL
         """Protocol of the client whose query is running."""
         self.seq = 0
@@ -303,7 +303,7 @@ class Reader:
             if is_lost(self.skips, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
-        facts = self._facts if self._client_protocol >= Since.LEDGER_FACTS else None
+        facts = self.facts if self._client_protocol >= Since.LEDGER_FACTS else None
         return ledger_page(self._tables, query, self.seq, self._limits, self.skips, facts)
 
     def former_units(self, query: FormerUnitsQuery) -> FormerUnits:
@@ -470,7 +470,7 @@ class Reader:
         history = History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
         if self._client_protocol < Since.LEDGER_FACTS:
             return history
-        return self._facts.added_to(history, self._limits)
+        return self.facts.added_to(history, self._limits)
 
     def unknown(self, query: UnknownNamesQuery) -> Unknown:
         tables = self._tables

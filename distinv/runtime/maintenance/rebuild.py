@@ -30,6 +30,7 @@ from distinv.inventory.database.scrub import check_table, sum_of_rows
 from distinv.inventory.database.table import Key
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountRow, ItemRow, LocationRow, ReservationRow
+from distinv.inventory.state.heir_rows import IS_HEIR_ROW
 from distinv.inventory.state.horizon import Gap, Salvage
 from distinv.inventory.state.keys import keys_forgotten_to, lost_key
 from distinv.inventory.state.ledger_blocks import LedgerReader
@@ -94,6 +95,9 @@ class Rebuild:
             raise StoreDamaged("its history is damaged, and its rows have no checksums")
         restore_keys(database, replace(state, keys_forgotten_to=keys_forgotten_to(database, state)))
         self._restore_references()
+        if "ledger_references" in self.damaged:  # The backfill indexes the heirs again.
+            database.execute(f"DELETE FROM ledger_references WHERE {IS_HEIR_ROW}")
+            state = replace(state, heirs_missing_from=0)
         rebuild_indexes(database, state)
         write_totals(database, state)
 

@@ -167,6 +167,9 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
     indexed_after = old.indexed_after
     if indexed_after is not None:
         indexed_after = min(indexed_after, seq)
+    heirs_missing_from = old.heirs_missing_from
+    if heirs_missing_from is not None:
+        heirs_missing_from = min(heirs_missing_from, seq + 1)
     return replace(
         old,
         index=new_entry.index,
@@ -180,6 +183,7 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
         keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
         skips=(*earlier_skips, used),
         indexed_after=indexed_after,
+        heirs_missing_from=heirs_missing_from,
         keys_expired_us=_keys_expired_us(old, last_kept.time_us),
     )
 

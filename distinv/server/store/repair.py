@@ -38,7 +38,7 @@ from distinv.server.store.machine import Machine
 from distinv.server.store.maintenance import Maintenance
 from distinv.server.store.survey import Survey
 from distinv.wire.messages import ServerInfo, StoreReport
-from distinv.wire.versions import Since
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 _SILENT_REPORTS = 3
 """Number of intervals after which a server that sends no report is taken to be absent."""
@@ -85,6 +85,8 @@ class Repair:
         """The last time at which other servers existed, or might not have been discovered yet."""
         self._report_at = now + timing.compare_us
         self._scrub_at = now + timing.compare_us
+        self._scrubbed_protocol = NEWEST_PROTOCOL
+        """The protocol at the scrub's last step. An upgrade brings new work, and ends its pause."""
         self._reported_index = 0
         """The store's index in this server's last report."""
         self._serve_from = 0
@@ -140,7 +142,8 @@ class Repair:
         try:
             if now >= self._report_at:
                 self._sample_if_idle(machine)
-            if now >= self._scrub_at:
+            is_upgraded = machine.cluster_settings.protocol > self._scrubbed_protocol
+            if now >= self._scrub_at or is_upgraded:
                 self._scrub(machine, now)
         except StoreDamaged as damage:
             self.on_damage(damage)
@@ -159,6 +162,7 @@ class Repair:
     def _scrub(self, machine: Machine, now: int) -> None:
         """Check the next rows of the store. A long pause follows a full pass, or any damage."""
         self._scrub_at = now + self._timing.scrub_pause_us
+        self._scrubbed_protocol = machine.cluster_settings.protocol
         if self.damage:
             return
         is_pass_complete = machine.scrub()

@@ -1,0 +1,124 @@
+"""The index of *heirs*: reversals that inherit a reference from the commands that they undo.
+
+Invariants:
+
+1. Every unarchived heir is listed under each reference that it inherits, unless it is in
+   `LedgerTable.new_reversals`, or at or after `LedgerTable.heirs_missing_from`. Archiving can only
+   take a reference away. Surplus entries are harmless, because pages filter their commands.
+2. The state row is written only when `new_reversals` is empty, so a crash loses no entry.
+3. Heirs are indexed in order. Each builds on the entries of its originals, however long the chain.
+4. No command reads or builds the index, and the digest omits it, so it may differ between servers.
+   Like other optional work, indexing stops at the first damage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from distinv._util.work import reporting_work
+from distinv.inventory.protocol.history import Kind
+from distinv.inventory.state.ledger_blocks import LAST_SEQ, Row
+from distinv.inventory.state.ledger_outlines import Outline, Outlines, may_inherit_reference
+from distinv.inventory.state.ledger_reversals import Tracer
+from distinv.inventory.state.tables import Tables
+
+STEP_COST = 8_000
+"""Size of a step of the backfill, in the units of `LedgerReader.cost`. It takes about 10 ms."""
+_HEIR_COST = 30
+"""Cost of reading an heir and its original, and also of writing one entry."""
+
+
+class HeirIndex:
+    """The tables must be written before any method is called."""
+
+    def __init__(self, tables: Tables, outlines: Outlines) -> None:
+        self._database = tables.database
+        self._ledger = tables.ledger
+        self._outlines = outlines
+
+    def add_new(self) -> None:
+        """Index the new reversals in the open transaction, or leave them to the backfill."""
+        ledger = self._ledger
+        for seq, body in reporting_work(ledger.new_reversals):
+            if ledger.heirs_missing_from is not None or not may_inherit_reference(body):
+                continue
+            if self._database.damage:
+                ledger.heirs_missing_from = seq
+            else:
+                self._add(seq, body)
+        ledger.new_reversals = []
+
+    def backfill(self, steps: int) -> None:
+        """Index some more of the history, in the open transaction."""
+        ledger = self._ledger
+        assert ledger.heirs_missing_from is not None
+        cost_limit = ledger.reader.cost + steps * STEP_COST
+        cost = 0
+        for seq, _, _, body in self._rows(ledger.heirs_missing_from, LAST_SEQ):
+            cost += 1
+            if may_inherit_reference(body):
+                cost += _HEIR_COST * (1 + self._add(seq, body))
+            if ledger.reader.cost + cost >= cost_limit:
+                ledger.heirs_missing_from = seq + 1
+                return
+        ledger.heirs_missing_from = None
+
+    def problems(self) -> Iterator[str]:
+        """Yield a description of each violation of invariant 1."""
+        missing_from = self._ledger.heirs_missing_from
+        last = LAST_SEQ if missing_from is None else missing_from - 1
+        for seq, _, _, body in self._rows(0, last):
+            if may_inherit_reference(body) and not self._is_listed(seq, body):
+                yield f"seq {seq} is missing from the index of inherited references"
+
+    def _rows(self, first: int, last: int) -> Iterator[Row]:
+        ledger = self._ledger
+        if not ledger.reversal_tables():
+            return iter(())
+        return ledger.reader.rows(max(first, ledger.horizon.seq + 1), last)
+
+    def _is_listed(self, seq: int, body: bytes) -> bool:
+        heirs = self._ledger.heirs
+        stored = heirs.references_of(seq)
+        listed = {reference for reference in stored if seq in heirs.seqs_of(reference, seq, seq)}
+        if self._candidates(self._outlines.focus_on_row(seq, body)) <= listed:
+            return True
+        return self._inherited(seq) <= listed
+
+    def _add(self, seq: int, body: bytes) -> int:
+        """Index a command, and return its number of entries."""
+        if seq <= self._ledger.horizon.seq:
+            return 0
+        outline = self._outlines.focus_on_row(seq, body)
+        references = self._candidates(outline)
+        if len(references) > outline.entries:  # For example, one return from a batch of orders.
+            references = self._inherited(seq)
+        if references:
+            self._ledger.heirs.put(seq, references)
+        return len(references)
+
+    def _candidates(self, heir: Outline) -> set[str]:
+        """Return all references that a command's originals have or may inherit."""
+        references: set[str] = set()
+        for seq in dict.fromkeys([step.reverses for step in heir.steps]):
+            original = self._outlines.get(seq)
+            if original is None:
+                continue
+            references.update([step.reference for step in original.steps])
+            if any(step.reverses for step in original.steps):
+                references.update(self._ledger.heirs.references_of(seq))
+        return references - {""}
+
+    def _inherited(self, seq: int) -> set[str]:
+        """Trace each line of a command, and return only the references that they inherit."""
+        references = set()
+        for level, deltas in reporting_work(self._outlines.lines(seq).deltas.items()):
+            for step, delta in deltas:
+                if step.reference:
+                    continue
+                tracer = Tracer(self._outlines, level)
+                if step.reverses:
+                    references.add(tracer.trace(step, delta).reference)
+                elif step.kind == Kind.ALREADY_COUNTED:
+                    references.add(tracer.reference_of_already_counted(seq))
+        return references - {""}
