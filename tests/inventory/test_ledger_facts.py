@@ -361,8 +361,22 @@ def test_pages_of_a_scattered_reference_look_up_each_command_once(monkeypatch, n
     assert sum(len(seqs) for _, seqs in lookups) == 30
 
 
+def test_newest_page_of_a_frequent_reference_skips_its_older_commands(monkeypatch):
+    monkeypatch.setattr(ledger_references, "_FOLLOWED_AT_ONCE", 4)
+    history = stocked(4)
+    sales = [history.run(sell(1, reference="till")) for _ in range(40)]
+    undo = history.run(reverse(sales[20]))
+    history.run(reverse(history.run(receive(1))))
+    redo = history.run(reverse(undo))
+    lookups = recorded_calls(monkeypatch, ledger_references, "_reversers")
+    page = history.read(query_builders.ledger(reference="till", limit=3, newest_first=True))
+    assert [entry.seq for entry in page] == [redo, undo, sales[-1]]
+    assert {seq for _, seqs in lookups for seq in seqs} == set(sales[:4])
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_pages_of_a_reference_stay_right_while_the_ledger_changes(seed, monkeypatch):
+    monkeypatch.setattr(ledger_references, "_SCANNED_AT_ONCE", 3 + seed)
     monkeypatch.setattr(ledger_references, "_FOLLOWED_AT_ONCE", 1 + seed)
     random = Random(seed)
     history = stocked(4 + seed % 2, keys_kept_us=1)

@@ -68,7 +68,7 @@ class LedgerFacts:
     def search(self, reference: str) -> ReferenceSearch:
         self.heir_index.add_new()
         if self._search is None or not self._search.is_valid_for(reference):
-            self._search = ReferenceSearch(self._tables.ledger, reference)
+            self._search = ReferenceSearch(self._tables.ledger, self._outlines, reference)
         return self._search
 
     def of(self, row: LedgerRow, number: int, record: Record | None = None) -> EntryFacts | None:

@@ -1,7 +1,8 @@
 """Finding the commands with a reference, including the reversals that only inherit it.
 
 `heir_index` lists those reversals. While it is incomplete, and in older schemas, a search follows
-the reversal tables from every earlier command with the reference.
+the reversal tables from the oldest commands with the reference on. If the newest entries come
+first, it also scans the ledger from its end.
 """
 
 from __future__ import annotations
@@ -13,9 +14,13 @@ from itertools import groupby, islice
 
 from distinv._util.work import report_work
 from distinv.inventory.database.table import Table
+from distinv.inventory.state.ledger_outlines import Outlines, may_inherit_reference
+from distinv.inventory.state.ledger_reversals import DEPTH_MAX
 from distinv.inventory.state.ledger_table import LedgerTable
 
-_FOLLOWED_AT_ONCE = 256
+_FOLLOWED_AT_ONCE = 64
+_SCANNED_AT_ONCE = 2_048
+"""Scanning this many ledger rows takes about as long as following one batch of commands."""
 _SKIPPED_ROWS_MAX = 4
 """Number of unwanted rows after which a new scan is cheaper than continuing."""
 
@@ -23,8 +28,9 @@ _SKIPPED_ROWS_MAX = 4
 class ReferenceSearch:
     """The search for one reference. It serves any number of pages, until the next reversal."""
 
-    def __init__(self, ledger: LedgerTable, reference: str) -> None:
+    def __init__(self, ledger: LedgerTable, outlines: Outlines, reference: str) -> None:
         self._ledger = ledger
+        self._outlines = outlines
         self._reference = reference
         self._last_reversal = ledger.last_reversal
         self._followed_to = ledger.horizon.seq
@@ -38,7 +44,8 @@ class ReferenceSearch:
         """Iterate over the written commands that may have or inherit the reference."""
         ledger = self._ledger
         if ledger.heirs_missing_from is not None and ledger.reversal_tables():
-            return self._without_index(first, last, newest_first)
+            search = self._newest_first if newest_first else self._oldest_first
+            return search(first, last)
         heirs = ledger.heirs.seqs_of(self._reference, first, last, newest_first=newest_first)
         return self._with_booked(heirs, first, last, newest_first)
 
@@ -49,17 +56,51 @@ class ReferenceSearch:
         booked = ledger.seqs_of_reference(self._reference, first, last, newest_first=newest_first)
         return (seq for seq, _ in groupby(merge(booked, heirs, reverse=newest_first)))
 
-    def _without_index(self, first: int, last: int, newest_first: bool) -> Iterator[int]:
+    def _oldest_first(self, first: int, last: int) -> Iterator[int]:
         while first <= last:
-            next_seq = last if newest_first else first
-            while self._followed_to < next_seq:
+            while self._followed_to < first:
                 self._follow_more(last)
             end = min(last, self._followed_to)
-            heirs = sorted(
-                [seq for seq in self._heirs if first <= seq <= end], reverse=newest_first
-            )
-            yield from self._with_booked(heirs, first, end, newest_first)
+            yield from self._followed(first, end, newest_first=False)
             first = end + 1
+
+    def _newest_first(self, first: int, last: int) -> Iterator[int]:
+        """Work from both ends in turn. Following suits a rare reference, and scanning a frequent
+        one, so this costs about twice as much as the better of the two.
+        """
+        while first <= last:
+            if self._followed_to < last:
+                self._follow_more(last)
+            if self._followed_to >= last:
+                yield from self._followed(first, last, newest_first=True)
+                return
+            start = max(first, last - _SCANNED_AT_ONCE + 1)
+            yield from self._scanned(start, last)
+            last = start - 1
+
+    def _followed(self, first: int, last: int, *, newest_first: bool) -> Iterator[int]:
+        heirs = [seq for seq in self._heirs if first <= seq <= last]
+        return self._with_booked(sorted(heirs, reverse=newest_first), first, last, newest_first)
+
+    def _scanned(self, first: int, last: int) -> Iterator[int]:
+        booked = set(self._ledger.seqs_of_reference(self._reference, first, last))
+        for seq, _, _, body in self._ledger.reader.rows(first, last, newest_first=True):
+            if seq in booked or (may_inherit_reference(body) and self._is_heir(seq, body)):
+                yield seq
+
+    def _is_heir(self, seq: int, body: bytes) -> bool:
+        """Return whether a series of reversals leads from a command to one with the reference."""
+        self._outlines.focus_on_row(seq, body)
+        seqs = {seq}
+        for _ in range(DEPTH_MAX + 1):
+            outlines = filter(None, map(self._outlines.get, sorted(seqs)))
+            steps = [step for outline in outlines for step in outline.steps]
+            if any(step.reference == self._reference for step in steps):
+                return True
+            seqs = {step.reverses for step in steps if step.reverses}
+            if not seqs:
+                break
+        return False
 
     def _follow_more(self, last: int) -> None:
         """Find the reversals of the next commands with the reference, and then theirs in turn."""
