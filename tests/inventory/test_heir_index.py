@@ -140,6 +140,39 @@ def test_salvaged_store_indexes_its_heirs_again(history):
     assert rows(history) == before
 
 
+@pytest.mark.parametrize(
+    ("unit", "lost_rows", "is_reversible"),
+    [
+        ("each", "TRUE", True),
+        ("box", "reference < x'0001'", True),
+        ("box", "reference BETWEEN x'0001' AND x'0002'", True),
+        ("box", "reference > x'0002'", False),
+    ],
+)
+def test_lost_index_rows_and_a_gap_prevent_no_reversal(history, unit, lost_rows, is_reversible):
+    history.run(calls.put_item("JAR"))
+    lost = history.run(calls.put_item("JAR", name="Jar", unit=unit))
+    seqs = undo_chain(history)
+    history.salvage(
+        f"DELETE FROM ledger WHERE seq = {lost}", f"DELETE FROM ledger_references WHERE {lost_rows}"
+    )
+    assert seqs_of(history) == seqs
+    assert isinstance(history.attempt(reverse(seqs[-1])), Accepted) == is_reversible
+    assert history.machine.problems() == []
+
+
+@pytest.mark.parametrize("history", [4], indirect=True)
+def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch):
+    monkeypatch.setattr(heir_index, "STEP_COST", 1)
+    undo_chain(history, 9)
+    history.machine.close()
+    with InventoryStore(history.machine.path) as store:
+        store.put_item("JUG")
+        before = missing_from(store)
+        store.put_item("JAR")
+        assert missing_from(store) == before + 1
+
+
 @pytest.mark.parametrize("steps", [8, 20])
 def test_rewinding_cuts_the_index_and_its_backfill(history, monkeypatch, steps):
     monkeypatch.setattr(heir_index, "STEP_COST", 1)

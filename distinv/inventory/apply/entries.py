@@ -117,8 +117,6 @@ _POSTPONE_US = 3_600 * SECOND
 """Delay before an expiry or a removal that has met damage is tried again."""
 _COMPRESSED_ROWS = 16
 """This many ledger rows in written blocks prolong a commit about as much as one unwritten row."""
-_STANDALONE_BACKFILL_STEPS = 32
-"""Steps of the backfill per command of a standalone store, which has no idle time for them."""
 
 
 class EntryApplier:
@@ -659,7 +657,7 @@ class EntryApplier:
         index = self._reader.facts.heir_index
         index.add_new()
         if self._changed and self._is_backfilling:  # `_recover` reloads only a changed state.
-            index.backfill(_STANDALONE_BACKFILL_STEPS if self._is_durable else 1)
+            index.backfill()
 
     @contextmanager
     def _reading(self, *, may_write: bool = True) -> Iterator[None]:

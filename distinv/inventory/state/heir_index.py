@@ -48,11 +48,11 @@ class HeirIndex:
                 self._add(seq, body)
         ledger.new_reversals = []
 
-    def backfill(self, steps: int) -> None:
+    def backfill(self) -> None:
         """Index some more of the history, in the open transaction."""
         ledger = self._ledger
         assert ledger.heirs_missing_from is not None
-        cost_limit = ledger.reader.cost + steps * STEP_COST
+        cost_limit = ledger.reader.cost + STEP_COST
         cost = 0
         for seq, _, _, body in self._rows(ledger.heirs_missing_from, LAST_SEQ):
             cost += 1

@@ -10,11 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from distinv.inventory.database.contents import Database
+from distinv.inventory.database.table import Key
 
 IS_HEIR_ROW = "(reference >= x'00' AND reference < x'0002')"
 """SQL condition for the rows of this index."""
 _BY_REFERENCE = b"\0\0"
 _BY_SEQ = b"\0\1"
+_END = b"\0\2"
 
 
 class HeirRows:
@@ -45,6 +47,16 @@ class HeirRows:
         rows = self._table.delete((_BY_SEQ,), (_prefix_of(last + 1),))
         twins = [(_BY_REFERENCE + key.removeprefix(_prefix_of(seq)), seq) for key, seq in rows]
         self._table.delete_many(sorted(twins))
+
+    def restore_twins(self) -> None:
+        """Complete each entry of a salvaged table that has lost one of its two rows."""
+        for key, seq in list(self._table.scan((_BY_REFERENCE,), (_END,))):
+            prefix = _BY_REFERENCE if key.startswith(_BY_REFERENCE) else _prefix_of(seq)
+            self.put(seq, [key.removeprefix(prefix).decode()])
+
+
+def is_heir_key(key: Key) -> bool:
+    return bool(key) and isinstance(key[0], bytes) and key[0] < _END
 
 
 def _prefix_of(seq: int) -> bytes:

@@ -30,7 +30,7 @@ from distinv.inventory.database.scrub import check_table, sum_of_rows
 from distinv.inventory.database.table import Key
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountRow, ItemRow, LocationRow, ReservationRow
-from distinv.inventory.state.heir_rows import IS_HEIR_ROW
+from distinv.inventory.state.heir_rows import IS_HEIR_ROW, HeirRows, is_heir_key
 from distinv.inventory.state.horizon import Gap, Salvage
 from distinv.inventory.state.keys import keys_forgotten_to, lost_key
 from distinv.inventory.state.ledger_blocks import LedgerReader
@@ -258,8 +258,10 @@ class Rebuild:
         guesses = self._guess_rows(stock, history)
         # The guesses must be in the tables, because the totals are computed from there.
         write_replay(database, self._state, stock)
+        if "ledger_references" in self.damaged:
+            HeirRows(database).restore_twins()
         for name in self.damaged & {*OPENING_TYPES, *_GUARDS_OF_REVERSALS, "keys"}:
-            if not has_total(getattr(database, name), self._state):
+            if not self._has_needed_rows(name):
                 self.incomplete.add(name)
         doubtful = {guess for guess in guesses if self._is_doubtful(stock, guess)}
         for name, key in doubtful:
@@ -268,6 +270,14 @@ class Rebuild:
                 getattr(database, name).delete((key,))
         self._withhold(stock, doubtful)
         write_replay(database, self._state, stock)
+
+    def _has_needed_rows(self, name: str) -> bool:
+        """Return whether a damaged table provably lacks no rows, except those of an index."""
+        if name == "ledger_references" and self._state.summaries:
+            summary = self._state.summaries[name]
+            if summary.complete and is_heir_key(summary.last):
+                return True  # Former units come after the heirs, so the table had none.
+        return has_total(getattr(self._database, name), self._state)
 
     def _guess_rows(self, stock: Replay, history: Replay) -> list[_RowId]:
         """Copy the rows that a damaged table lacks, or has in an older version, from the history.
