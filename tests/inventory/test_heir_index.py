@@ -163,7 +163,7 @@ def test_lost_index_rows_and_a_gap_prevent_no_reversal(history, unit, lost_rows,
 
 @pytest.mark.parametrize("history", [4], indirect=True)
 def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch):
-    monkeypatch.setattr(heir_index, "STEP_COST", 1)
+    monkeypatch.setattr(heir_index, "STEP_COST", 10)
     undo_chain(history, 9)
     history.machine.close()
     with InventoryStore(history.machine.path) as store:
