@@ -419,7 +419,8 @@ def test_watching_a_plain_undo_traces_no_line(monkeypatch, protocol, reference):
     delivery = history.run(calls.receive(lines, reference="PO"))
     moved = history.run(calls.transfer(lines, source="main", destination="attic"))
     unchanged = history.run(count(1_000))
-    for seq in (unchanged, moved, delivery):
+    sold = history.run(calls.purchase(lines, location="attic", reference="order"))
+    for seq in (sold, unchanged, moved, delivery):
         history.run(reverse(seq, reference=reference))
     expected = to_json(ledger(history))
     traced = recorded_calls(monkeypatch, ledger_facts, "Tracer")

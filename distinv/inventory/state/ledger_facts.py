@@ -36,9 +36,9 @@ from distinv.inventory.protocol.queries import (
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.heir_index import HeirIndex
 from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, has_kind
+from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
-from distinv.inventory.state.ledger_reversals import Tracer
+from distinv.inventory.state.ledger_reversals import Tracer, cause_for_sale
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])
@@ -149,27 +149,41 @@ class LedgerFacts:
         return command if any(facts) else None
 
     def _derive_all(self, row: HistoryRow) -> tuple[EntryFacts | None, ...]:
-        shared = self._of_plain_undo(self._outlines.focus_on_row(row.seq, row.body))
+        shared = self._shared(row)
         if shared is not None:
             return (shared,)
         record = Record(row.seq, row.time_us, row.actor, decode_effects(row.seq, row.body))
         entries = reporting_work(ledger_rows(record))
         return tuple([self._derive(entry, number) for number, entry in enumerate(entries)])
 
-    def _of_plain_undo(self, outline: Outline) -> EntryFacts | None:
-        """Return the facts of all entries, if the command only undoes lines that are all alike."""
+    def _shared(self, row: HistoryRow) -> EntryFacts | None:
+        """Return the facts of all entries, if the command is one operation with uniform lines."""
+        outline = self._outlines.focus_on_row(row.seq, row.body)
         if len(outline.steps) != 1:
             return None
         (step,) = outline.steps
-        if not step.reverses or step.only_returns:
-            return None
+        if step.reverses:
+            return self._of_plain_undo(step, row)
+        if step.stocktake:
+            times = self._outlines.count_times(step.stocktake)
+            if isinstance(times, int):
+                return EntryFacts(counted_us=times)
+        return None
+
+    def _of_plain_undo(self, step: Step, row: HistoryRow) -> EntryFacts | None:
         original = self._outlines.get(step.reverses)
         if original is None or original.reference is None:
             return None
-        if original.cause in (causes.UNKNOWN, causes.SOLD):
-            return None  # Sold goods may be taken back without being restocked.
+        cause = original.cause
+        if cause == causes.SOLD:
+            lines = decode_effects(row.seq, row.body)[step.index].lines
+            if not all(line.delta > 0 for line in lines):
+                return None  # Some goods were taken back without being restocked.
+            cause = cause_for_sale(step, original)
+        elif cause == causes.UNKNOWN or step.only_returns:
+            return None
         inherited = "" if step.reference else original.reference
-        return EntryFacts(step.reverses, reference=inherited, cause=original.cause)
+        return EntryFacts(step.reverses, reference=inherited, cause=cause)
 
 
 def _of_plain_return(row: LedgerRow, record: Record) -> EntryFacts | None:

@@ -229,6 +229,11 @@ class Outlines:
 
     def counted_us(self, stocktake: int, sku: str) -> int:
         """Return the time of a line of an applied stocktake, or 0 if it is unknown."""
+        times = self.count_times(stocktake)
+        return times if isinstance(times, int) else times.get(sku, 0)
+
+    def count_times(self, stocktake: int) -> int | dict[str, int]:
+        """Return the time that all lines of a stocktake share, or else their times by SKU."""
         times = self._times.get(stocktake)
         if times is None:
             row = self._tables.counts.get(stocktake)
@@ -240,7 +245,7 @@ class Outlines:
                 times = row.lines[0].time_us
                 size_bytes = 0
             self._times.put(stocktake, times, size_bytes)
-        return times if isinstance(times, int) else times.get(sku, 0)
+        return times
 
     def _body(self, seq: int) -> bytes | None:
         report_work()

@@ -131,7 +131,7 @@ class Tracer:
         shipped = after - before
         if shipped and not delta and (step.is_marked_return or not original.rest):
             return {causes.RETURNED: shipped, causes.NOT_RESTOCKED: -shipped}
-        cause = _cause_for_sale(step, outline)
+        cause = cause_for_sale(step, outline)
         all_sold = original.shipped - original.written_off
         written_off = max(0, after - max(before, all_sold))
         if original.shipped and not original.rest:
@@ -192,10 +192,10 @@ def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
         return Traced({original.cause: delta} if delta else {}, original.reference)
     if not delta:
         return None  # Only the totals show how many units were not restocked.
-    return Traced({_cause_for_sale(step, original): delta}, original.reference)
+    return Traced({cause_for_sale(step, original): delta}, original.reference)
 
 
-def _cause_for_sale(step: Step, original: Outline) -> str:
+def cause_for_sale(step: Step, original: Outline) -> str:
     """Return the cause of reversing shipped goods, by the rule of `reversal_steps.classify`."""
     if step.is_marked_return or step.reason == RETURNED:
         return causes.RETURNED
