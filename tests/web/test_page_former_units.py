@@ -47,6 +47,8 @@ async def downloaded(shop):
         [[SELL, RESCALE, REFILL]],
         [[SELL, DELETE], [RESCALE, REFILL]],
         [[SELL], [IN_GRAMS, RESCALE, REFILL]],
+        [[SELL], [IN_GRAMS, CREATE], [RESCALE, REFILL]],
+        [[SELL], [CREATE, IN_GRAMS, RESCALE, REFILL]],
     ],
 )
 async def test_history_keeps_the_former_scale(shop, commands):
@@ -54,6 +56,11 @@ async def test_history_keeps_the_former_scale(shop, commands):
     assert await downloaded(shop) == ["0.25 kg", "-1.5 kg", "1.5 kg"]
     page = await shop.text("/ui/article?sku=OIL")
     assert [row[-2] for row in cells(page, "history")[1:]] == ["+0.25 kg", "−1.5 kg", "+1.5 kg"]
+
+
+async def test_equal_entries_in_two_scales_show_no_guessed_quantity(shop):
+    await book(shop, [CREATE], [RECEIVE, SELL, RESCALE, RECEIVE])
+    assert await downloaded(shop) == ["15 ?", "-1.5 kg", "15 ?"]
 
 
 async def test_deleted_item_keeps_its_unit(shop):

@@ -20,7 +20,6 @@ from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.table import Table
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
-from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import Measure, row_checksum
 from distinv.inventory.state.heir_rows import HeirRows
 from distinv.inventory.state.landmark_index import (
@@ -211,34 +210,6 @@ class LedgerTable:
     def retired_units(self, sku: str) -> list[tuple[int, bytes]]:
         """Return the written (seq, key) pairs of the former units of an item, oldest first."""
         return sorted([(seq, key) for key, seq in self._written_units(sku)])
-
-    def former_item(self, sku: str, seq: int) -> ItemRow | None:
-        """Return the unit and scale that an item had at `seq`, if a later written command changed
-        them or deleted the item. The row has a name only if that command deleted the item.
-        """
-        retired = [(by_seq, key) for by_seq, key in self.retired_units(sku) if by_seq > seq]
-        if not retired:
-            return None
-        first_seq, _ = retired[0]
-        record = self.reader.record(first_seq)
-        if record is None:
-            return None
-        deleted: list[ItemRow] = []
-        introduced: set[bytes] = set()
-        for effect in record.effects:
-            if effect.item is None or effect.item.sku != sku:
-                continue
-            if effect.kind == Kind.DELETE_ITEM:
-                deleted.append(effect.item)
-            else:
-                introduced.add(former_unit_key(sku, effect.item.unit, effect.item.scale))
-        # A command can retire several units. It has introduced all but the first of them itself.
-        keys = [key for by_seq, key in retired if by_seq == first_seq]
-        older_keys = [key for key in keys if key not in introduced]
-        original_key = older_keys[0] if older_keys else keys[0]
-        unit, scale = measure_in(original_key)
-        name = deleted[0].name if deleted else ""
-        return ItemRow(sku, name, unit, scale, {}, False, 0)
 
     # --- reading ------------------------------------------------------------------------------
 

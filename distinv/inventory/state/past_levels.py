@@ -31,6 +31,7 @@ from distinv.inventory.protocol.queries import (
 )
 from distinv.inventory.state.ledger_lines import Excerpt, SkuLine
 from distinv.inventory.state.ledger_table import HistoryPosition, LedgerTable
+from distinv.inventory.state.ledger_units import former_item
 from distinv.inventory.state.tables import Tables
 
 Key: TypeAlias = tuple[str, str]
@@ -110,7 +111,7 @@ class Past:
         key = query.sku, query.location
         row = self._tables.database.levels.get(*key)
         if row is None:
-            if self._ledger.former_item(query.sku, self._position[0]) is None:
+            if former_item(self._tables, query.sku, self._position[0]) is None:
                 self._tables.item(query.sku)
             self._check_location(query.location)
         found = self._find(row or (*key, 0, 0, 0, 0, 0))
@@ -196,7 +197,8 @@ class Past:
         """
         self._cost += 2 * _LOOKUP_COST
         unknown = ItemRow(sku, "", "", 0, {}, False, 0)
-        now, former = self._tables.find_item(sku), self._ledger.former_item(sku, self._position[0])
+        now = self._tables.find_item(sku)
+        former = former_item(self._tables, sku, self._position[0])
         then = former or now or unknown
         name = then.name or (now or unknown).name
         doubtful_until = self._doubtful_until(now.version if now else self._last_seq)

@@ -308,7 +308,7 @@ class Reader:
 
     def former_units(self, query: FormerUnitsQuery) -> FormerUnits:
         self._tables.write()
-        finder = FormerUnitFinder(self._tables.ledger)
+        finder = FormerUnitFinder(self._tables)
         return FormerUnits(self.seq, tuple(map(finder.of, query.entries)))
 
     def reservations(self, query: ReservationsQuery) -> Reservations:
