@@ -99,6 +99,16 @@ def test_return_from_a_batch_of_orders_has_one_entry(history):
     assert seqs_of(history, skus[2]) == [batch, returned]
 
 
+def test_undo_of_orders_that_share_an_item_is_indexed_without_tracing(history, monkeypatch):
+    skus = history.put_items(2)
+    history.run(calls.receive(dict.fromkeys(skus, 2)))
+    orders = zip([*skus, skus[1]], "ABC")
+    batch = history.run(*[calls.purchase({sku: 1}, reference=number) for sku, number in orders])
+    monkeypatch.delattr(heir_index, "Tracer")
+    undo = history.run(reverse(batch))
+    assert seqs_of(history, "A") == [batch, undo]
+
+
 def test_archiving_removes_entries_after_their_original(history):
     seqs = undo_chain(history)
     for heirs_left, seq in zip([3, 2, 1, 0], seqs):

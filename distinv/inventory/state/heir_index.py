@@ -26,6 +26,8 @@ STEP_COST = 8_000
 """Size of a step of the backfill, in the units of `LedgerReader.cost`. It takes about 10 ms."""
 _HEIR_COST = 30
 """Cost of reading an heir and its original, and also of writing one entry."""
+_CANDIDATES_PER_ENTRY = 2
+"""Tracing a ledger entry costs as much as listing one surplus reference."""
 
 
 class HeirIndex:
@@ -91,8 +93,8 @@ class HeirIndex:
             return 0
         outline = self._outlines.focus_on_row(seq, body)
         references = self._candidates(outline)
-        if len(references) > outline.entries:  # For example, one return from a batch of orders.
-            references = self._inherited(seq)
+        if len(references) > _CANDIDATES_PER_ENTRY * outline.entries:
+            references = self._inherited(seq)  # For example, one return from a batch of orders.
         if references:
             self._ledger.heirs.put(seq, references)
         return len(references)
