@@ -12,7 +12,7 @@ SCHEMA_OF_PROTOCOL = {
     2: 4,  # Release 0.2
     3: 5,  # Release 0.3
     4: 6,  # Release 0.4
-    5: 7,
+    5: 7,  # Release 0.5
 }
 """Older releases reject newer schemas, so they never open a store whose protocol they lack."""
 NEWEST_PROTOCOL = max(SCHEMA_OF_PROTOCOL)
