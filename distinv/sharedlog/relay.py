@@ -124,6 +124,8 @@ class Relay(Sequencer):
         self.problem = ""
         """Reason why the log is currently unusable, or empty."""
         self.signed_off = False
+        self.withdrawals = 0
+        """Number of times that the server has withdrawn, as it does for every repair."""
         current = self.membership.current()
         self.cluster_id = 0 if current is None else current.cluster_id
         self._sender = Sender(
@@ -334,6 +336,8 @@ class Relay(Sequencer):
 
     def _on_withdraw(self, event: events.Withdraw) -> None:
         self.withdrawn = event.withdrawn
+        if event.withdrawn:
+            self.withdrawals += 1
         self._stop_serving()
 
     def _on_problem(self, problem: str) -> None:

@@ -215,6 +215,7 @@ class LogWorker:
         if latest is not None and latest != after:
             return events.SnapshotSaved(latest)
         size = min(self._limits.snapshot_chunk_bytes, VALUE_BYTES_MAX)
+        withdrawals = self._relay.withdrawals
         try:
             with closing(await self._host.copy_store()) as snapshot:
                 upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)
@@ -225,16 +226,21 @@ class LogWorker:
             return events.SnapshotSaved(None, str(problem))
         while self._relay.must_hold_log:  # A server may have started to catch up meanwhile.
             await self._host.sleep(self._timing.retry_us)
-        return await self._retry(partial(self._publish, upload))
+        return await self._retry(partial(self._publish, upload, withdrawals))
 
-    async def _publish(self, upload: snapshots.Upload) -> LogEvent:
-        """Publish a snapshot and trim the log, unless the service lost data during the upload."""
+    async def _publish(self, upload: snapshots.Upload, withdrawals: int) -> LogEvent:
+        """Publish a snapshot and trim the log, unless the service or the store has failed since.
+
+        `withdrawals` is the relay's count from the time of the copy.
+        """
         log, head = self._log, upload.head
         number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(
                 None, "the shared log has lost the record at which the snapshot was taken"
             )
+        if self._relay.is_suspect or self._relay.withdrawals != withdrawals:
+            return events.SnapshotSaved(None, "the store has become suspect since it was copied")
         if not await upload.publish():
             return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
         limits = self._limits

@@ -50,6 +50,13 @@ def test_majority_leaves_out_only_abstainers_and_stopped_learners(
     assert survey([*followers(2), third], recent, has_voters=has_voters).majority() == majority
 
 
+@pytest.mark.parametrize(("port", "majority"), [(1, 2), (3, 3)])
+def test_majority_leaves_out_a_silent_relay_whose_address_another_reports_from(port, majority):
+    ports = {1: 1, 2: 2, 3: port}
+    relays = [ServerInfo(node, "s", ("host", ports[node]), "relay", 100, False) for node in ports]
+    assert survey(relays, {1: report(), 2: report()}, has_voters=False).majority() == majority
+
+
 def test_intact_servers_have_recently_reported_a_store_that_is_neither_empty_nor_suspect():
     recent = {1: report(applied=1), 2: report(applied=0), 3: report(suspect=True)}
     assert survey(followers(4), recent, old={4: report()}).intact() == [1]

@@ -141,6 +141,41 @@ def test_restarted_server_keeps_a_received_snapshot_until_there_is_a_leader() ->
     assert damaged.snapshots_passed == 1
 
 
+@pytest.mark.slow
+def test_wrong_relay_is_outvoted_right_after_another_was_replaced() -> None:
+    run = running(3, shared_log=True, misread=0.01)  # Read errors shorten the repair timers.
+    replaced, _, wrong = run.servers
+    replaced.lose_disk()
+    run.start(replaced)
+    wait(run, lambda: replaced.applied > 5)
+    assert wrong.damage("diverge")
+    wait(run, lambda: bool(wrong.engine.repair.damage))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_relay_publishes_no_snapshot_of_a_store_that_became_suspect(
+    monkeypatch: pytest.MonkeyPatch, is_repaired: bool
+) -> None:
+    run = running(3, shared_log=True, keep=3, misread=0.01)
+    saver = min(run.servers, key=lambda each: each.node_id)
+    relay = saver.engine.node
+    for other in run.servers:
+        if other is not saver:
+            monkeypatch.setattr(other.engine.node, "_is_snapshot_due", lambda: False)
+    wait(run, lambda: relay._snapshots.is_saving)
+    before = relay._snapshots.latest
+    with monkeypatch.context() as patch:
+        patch.setattr(Relay, "must_hold_log", True)
+        assert saver.damage("diverge")
+        wait(run, lambda: relay.is_suspect)
+        if is_repaired:
+            wait(run, lambda: not relay.is_suspect)
+        assert relay._snapshots.is_saving
+    wait(run, lambda: not relay._snapshots.is_saving)
+    assert relay._snapshots.latest == before
+
+
 # --- fault budget ---------------------------------------------------------------------------------
 
 

@@ -56,10 +56,17 @@ class Survey:
             # waiting for that server would deadlock.
             return not report.abstains
         server = self.servers[peer]
+        if not self.has_voters and self._is_replaced(server):
+            return False  # A shared log has no leader that would remove this server.
         if server.role != "unreachable":
             return True
         # The leader still lists a learner or a former voter that has stopped, perhaps permanently.
         return server.votes or not self.has_voters
+
+    def _is_replaced(self, silent: ServerInfo) -> bool:
+        """Return whether another server now reports from the address of a silent one."""
+        addresses = [self.servers[peer].address for peer in self.recent_reports]
+        return silent.address is not None and silent.address in addresses
 
     def can_take_over(self, peer: NodeId) -> bool:
         """Return whether a server could accept the commands of this server's clients."""
