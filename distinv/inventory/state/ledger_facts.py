@@ -79,9 +79,14 @@ class LedgerFacts:
         if record is not None and (facts := _of_plain_return(row, record)):
             return facts
         cached = self._commands.get(self._key(row.seq))
-        if cached is not None:
-            return cached.entries[number if len(cached.entries) > 1 else 0]
-        return self._derive(row, number)
+        if cached is None:
+            return self._derive(row, number)
+        facts = cached.entries[number if len(cached.entries) > 1 else 0]
+        if facts is None or not facts.cause:
+            return facts
+        # Spell out shared facts, so that a page's bytes do not depend on what is cached.
+        breakdown = {facts.cause: row.delta} if row.delta else {}
+        return EntryFacts(facts.reverses, breakdown, facts.reference)
 
     def _derive(self, row: LedgerRow, number: int) -> EntryFacts | None:
         if row.kind not in KINDS_WITH_FACTS:
