@@ -39,10 +39,11 @@ def test_only_later_seeds_draw_setbacks_read_errors_and_slow_checks() -> None:
 
 @pytest.mark.parametrize("shared_log", [False, True])
 def test_stores_are_damaged_in_turn_but_never_a_majority(shared_log: bool) -> None:
+    """The rows are deleted, because a sale could overwrite a changed row and so repair it."""
     faults = (
-        Damage(700 * MS, "server-0", "level"),
-        Damage(700 * MS + 1, "server-1", "level"),
-        Damage(1_900 * MS, "server-2", "level"),
+        Damage(700 * MS, "server-0", "missing-level"),
+        Damage(700 * MS + 1, "server-1", "missing-level"),
+        Damage(1_900 * MS, "server-2", "missing-level"),
     )
     plan = calm_plan(*faults, duration_us=2_000 * MS, shared_log=shared_log, payload_bytes=32_000)
     outcome = simulate(1, plan=plan, trace=True)
@@ -50,7 +51,7 @@ def test_stores_are_damaged_in_turn_but_never_a_majority(shared_log: bool) -> No
     is_damaged = False
     victims = set()
     for line in outcome.lines:
-        if line.endswith("has a damaged store (level)"):
+        if line.endswith("has a damaged store (missing-level)"):
             assert not is_damaged
             is_damaged = True
             victims.add(line.split()[2])
