@@ -78,6 +78,7 @@ class Buyer(Connection):
 
     def __init__(self, number: int) -> None:
         super().__init__(b"HTTP/1.1 200 ")
+        self.is_stopping = False
         self._first = number * STRIDE
 
     def order(self) -> None:
@@ -89,7 +90,11 @@ class Buyer(Connection):
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        if data.endswith(b"}"):
+        if not data.endswith(b"}"):
+            return
+        if self.is_stopping:
+            self.transport.close()
+        else:
             self.order()
 
 
@@ -103,7 +108,13 @@ async def orders_per_s(port: int, seconds: float) -> float:
     await anyio.sleep(seconds)
     rate = (sum(buyer.count for buyer in buyers) - before) / (perf_counter() - start)
     for buyer in buyers:
-        buyer.transport.close()
+        buyer.is_stopping = True
+    # An order that is still in flight would appear in the streams of the next measurement.
+    await wait_until(
+        lambda: all(buyer.transport.is_closing() for buyer in buyers),
+        60,
+        "an order got no response",
+    )
     return rate
 
 
