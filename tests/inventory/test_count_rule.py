@@ -280,6 +280,16 @@ def test_reversal_of_a_stocktake_searches_only_the_levels_that_have_moved(shop):
     assert (resolve.call_count, shop.mugs, shop.available("CUP")) == (1, 19, 20)
 
 
+def test_reversal_of_ordinary_movements_needs_no_search(shop, count):
+    sale = shop.purchase({"MUG": 5, "CUP": 5})
+    count(12)
+    later_sale = shop.purchase({"MUG": 1})
+    with patch.object(counting, "resolve", wraps=counting.resolve) as resolve:
+        shop.reverse(sale)
+        shop.reverse(later_sale)
+    assert (resolve.call_count, shop.mugs, shop.available("CUP")) == (0, 12, 20)
+
+
 def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
     before = shop.moment()
     sale = shop.purchase({"MUG": 5})

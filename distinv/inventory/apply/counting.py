@@ -78,6 +78,21 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     return Change(new, on_hand - cell.on_hand, last_before, base.last, is_overwritten)
 
 
+def add_movements(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> Change | None:
+    """Return what `resolve` would if all events are ordinary movements, and else None.
+
+    They leave the level's last count in force, so its current figure is the base.
+    """
+    for event in new:
+        if event.overwrites or event.count is not None:
+            return None
+    last = transaction.tables.last_counts.get(cell.key)
+    later = new
+    if last is not None:
+        later = movements_after(Count.of_last(last), new, cell.key)
+    return Change(new, sum([event.delta for event in later]), last_before=last, last_after=last)
+
+
 def undo_last_count(
     transaction: Transaction, cell: LevelCell, mistake: Booking, new: Sequence[Event]
 ) -> Change | None:

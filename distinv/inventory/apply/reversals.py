@@ -299,7 +299,9 @@ def _corrected_levels(
     changes: dict[LevelCell, counting.Change] = {}
     for cell, delta in reporting_work(reversal.deltas.items()):
         events = timeline.correction(mistake, cell.key, delta, is_last=is_last)
-        change = counting.undo_last_count(transaction, cell, mistake, events)
+        change = counting.add_movements(transaction, cell, events)
+        if change is None:
+            change = counting.undo_last_count(transaction, cell, mistake, events)
         if change is None:
             change = counting.resolve(transaction, cell, events)
         if change.is_overwritten and change.delta:
