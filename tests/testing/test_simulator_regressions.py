@@ -17,6 +17,7 @@ from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import EVENTS_MAX, MS
 from distinv.testing.simulator.cluster.world import Spinning, World
 from distinv.testing.simulator.faults.kinds import ChangeKey, Damage
+from distinv.testing.simulator.faults.restore import lose_history
 from distinv.testing.simulator.faults.shared_log import lose_records
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Scenario, Schedule, Script
@@ -284,6 +285,17 @@ def test_outdated_client_may_time_out_during_an_election() -> None:
     client.session.router.on_other_history(client.session.servers[0], client.now)
     assert client._is_excused(NoQuorum())
     assert not client._is_excused(TimedOut())
+
+
+@pytest.mark.slow
+def test_simulated_restore_waits_for_a_snapshot_check_that_outlasts_a_call() -> None:
+    run = running(1, shared_log=True, heal_all=True, keep=3, check_us=12_000 * MS)
+    run.heal(run.servers)
+    run.clients[0].wind_up()
+    let_pass(run, 13_000 * MS)
+    assert run.servers[0].engine.node._snapshots.latest
+    assert lose_history(run) == ""
+    assert not run.clients[0]._is_excused(TimedOut())
 
 
 @pytest.mark.slow

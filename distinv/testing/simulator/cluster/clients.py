@@ -98,6 +98,8 @@ class SimClient(Process):
         """The cluster key. The client uses it either directly or through a derived credential."""
         self.denied = False
         """Whether the client has lost access until it restarts, for example by revocation."""
+        self.expects_outage = False
+        """Whether an injected delay may keep every server from answering a final call in time."""
         self.predates_restore = False
         """Whether the client was already running when the cluster was restored from a backup.
 
@@ -502,9 +504,12 @@ class SimClient(Process):
     def _is_excused(self, error: Exception) -> bool:
         """Return whether `error` is an expected result of restoring the cluster from a backup.
 
-        An ordinary timeout is never expected. However, a client that has found a different history
-        waits for its whole timeout, and reports a missing leader if there is none at that moment.
+        An ordinary timeout is expected only during an injected outage. However, a client that has
+        found a different history waits for its whole timeout, and reports a missing leader if there
+        is none at that moment.
         """
+        if self.expects_outage and isinstance(error, NoLeader | NoQuorum | TimedOut):
+            return True
         assert self.session is not None
         mismatched = self.session.router._problems.other_history is not None
         leaderless = mismatched and isinstance(error, NoLeader | NoQuorum)

@@ -48,6 +48,8 @@ def lose_history(cluster: SimCluster) -> str:
         restore()
         for client in cluster.clients:
             client.on_restore()
+        if cluster.plan.shared_log and cluster.plan.check_us:
+            _wait_for_snapshot_check(cluster)
         newcomer = _serve_new_client(cluster, random)
         _serve_old_clients(cluster, random)
     except _Stuck as stuck:
@@ -72,6 +74,24 @@ def _make_history_to_lose(cluster: SimCluster, random: Random) -> None:
     for client in _some_clients(cluster, random):
         client.write_and_read()  # These calls are in flight when the servers stop.
     cluster.world.run_until(cluster.world.now + random.randrange(5 * MS), lambda: False)
+
+
+def _wait_for_snapshot_check(cluster: SimCluster) -> None:
+    """Wait until a relay serves, and excuse the calls in flight if they time out meanwhile.
+
+    All relays restart with empty disks, so none can serve during the injected delay of its check.
+    """
+    world = cluster.world
+    clients = [client for client in cluster.clients if client.alive]
+    for client in clients:
+        client.expects_outage = True
+    until = world.now + cluster.plan.recovery_us
+    if not world.run_until(until, lambda: any(server.leads for server in cluster.quorum)):
+        raise _Stuck("no server became ready after the restore")
+    failure = "a call that was in flight during the restore did not end"
+    _wait(cluster, lambda: not any(client.has_final_calls for client in clients), failure)
+    for client in clients:
+        client.expects_outage = False
 
 
 def _serve_new_client(cluster: SimCluster, random: Random) -> SimClient:
