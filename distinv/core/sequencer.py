@@ -250,6 +250,10 @@ class Sequencer(ABC):
         """Return the addresses that the running servers have published in the shared log."""
         return ()
 
+    def predecessors(self) -> Sequence[NodeId]:
+        """Return the other servers that have published our own addresses in the shared log."""
+        return ()
+
     def log_status(self) -> LogStatus | None:
         """Return the state of the service that keeps the log, if there is one."""
         return None

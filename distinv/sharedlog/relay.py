@@ -255,6 +255,11 @@ class Relay(Sequencer):
     def announced_addresses(self) -> list[Address]:
         return [address for peer in self.members.alive(self.time_us) for address in peer.addresses]
 
+    def predecessors(self) -> list[NodeId]:
+        own = self.members.own_addresses
+        peers = self.members.alive(self.time_us)
+        return [NodeId(peer.node) for peer in peers if peer.addresses == own]
+
     def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
         return LogStatus(self.settings.label, self.problem[:TEXT_CHARS_MAX], warnings)

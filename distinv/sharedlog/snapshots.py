@@ -61,15 +61,19 @@ class Upload:
         self._chunks.append(name)
         self._offset += len(data)
 
-    async def publish(self) -> bool:
+    async def publish(self, check: Callable[[], None] = lambda: None) -> bool:
         """Finish the upload by writing the snapshot's head. Return whether the snapshot is
         complete.
 
         If the log service has lost a chunk, delete the rest of the snapshot and return False.
+
+        `check` runs right before the head is written, and may raise to prevent that. The chunks
+        then stay, because an earlier attempt may have written the head.
         """
         log = self._log
         name = chunk_name(self.head, "head")
         if await _has_all(log, self._chunks):
+            check()
             await log.put(name, msgspec.msgpack.encode(self.head))
             if await _has_all(log, [name, *self._chunks]):
                 return True

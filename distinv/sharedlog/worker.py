@@ -28,6 +28,8 @@ _TAIL_RECORDS = 256
 
 Servers stop writing when they see such a report, so it is always near the end.
 """
+_DISPUTE_INTERVALS = 3
+"""Multiple of `compare_us` within which a running peer has sampled and reported a state."""
 
 
 class WorkerHost(Protocol):
@@ -53,6 +55,10 @@ class WorkerHost(Protocol):
 
 class _StopReading(Exception):
     """Raised in a `deliver` callback to end `follow`."""
+
+
+class _StoreSuspect(Exception):
+    """Raised to abandon a snapshot whose contents may be wrong."""
 
 
 async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecord]:
@@ -214,8 +220,16 @@ class LogWorker:
         latest = await self._retry(partial(snapshots.latest, self._log, self._relay.cluster_id))
         if latest is not None and latest != after:
             return events.SnapshotSaved(latest)
+        try:
+            return await self._upload_store()
+        except _StoreSuspect:
+            return events.SnapshotSaved(None, "the store has become suspect")
+
+    async def _upload_store(self) -> LogEvent:
+        """Copy the store to the log, and publish the copy. Raises _StoreSuspect."""
         size = min(self._limits.snapshot_chunk_bytes, VALUE_BYTES_MAX)
-        withdrawals = self._relay.withdrawals
+        check_store = partial(self._check_store, self._relay.withdrawals)
+        check_store()
         try:
             with closing(await self._host.copy_store()) as snapshot:
                 upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)
@@ -224,24 +238,39 @@ class LogWorker:
                     await self._host.sleep(self._timing.snapshot_pace_us)
         except StorageError as problem:
             return events.SnapshotSaved(None, str(problem))
+        await self._wait_for_comparison()
         while self._relay.must_hold_log:  # A server may have started to catch up meanwhile.
             await self._host.sleep(self._timing.retry_us)
-        return await self._retry(partial(self._publish, upload, withdrawals))
+        return await self._retry(partial(self._publish, upload, check_store))
 
-    async def _publish(self, upload: snapshots.Upload, withdrawals: int) -> LogEvent:
-        """Publish a snapshot and trim the log, unless the service or the store has failed since.
+    def _check_store(self, withdrawals_at_copy: int) -> None:
+        """Raise _StoreSuspect if the store is in doubt, or has been repaired since its copy.
 
-        `withdrawals` is the relay's count from the time of the copy.
+        Invariant: a relay neither copies such a store nor begins to write its snapshot's head.
         """
+        relay = self._relay
+        if relay.is_suspect or relay.withdrawn or relay.withdrawals != withdrawals_at_copy:
+            raise _StoreSuspect
+
+    async def _wait_for_comparison(self) -> None:
+        """Give the other servers time to dispute the state that was copied.
+
+        A wrong state can pass verification, and the servers that install it could outvote the rest.
+        The wait needs no answer, and delays trimming by at most one interval of snapshot checks.
+        """
+        timing = self._timing
+        if self._relay.members.alive(self._relay.time_us):
+            await self._host.sleep(min(_DISPUTE_INTERVALS * timing.compare_us, timing.compact_us))
+
+    async def _publish(self, upload: snapshots.Upload, check_store: Callable[[], None]) -> LogEvent:
+        """Publish a snapshot and trim the log, unless the service or the store has failed since."""
         log, head = self._log, upload.head
         number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(
                 None, "the shared log has lost the record at which the snapshot was taken"
             )
-        if self._relay.is_suspect or self._relay.withdrawals != withdrawals:
-            return events.SnapshotSaved(None, "the store has become suspect since it was copied")
-        if not await upload.publish():
+        if not await upload.publish(check_store):
             return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
         limits = self._limits
         oldest = self._relay.log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)

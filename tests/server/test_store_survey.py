@@ -57,6 +57,14 @@ def test_majority_leaves_out_a_silent_relay_whose_address_another_reports_from(p
     assert survey(relays, {1: report(), 2: report()}, has_voters=False).majority() == majority
 
 
+@pytest.mark.parametrize(("reporting", "majority"), [((1, 2), 2), ((1, 2, 3), 3)])
+def test_majority_leaves_out_a_relay_at_our_own_addresses_only_if_silent(reporting, majority):
+    relays = {node: server(node, role="relay", votes=False) for node in (1, 2, 3)}
+    reports = {node: report() for node in reporting}
+    found = Survey(relays, reports, reports, has_voters=False, predecessors=[3])
+    assert found.majority() == majority
+
+
 def test_intact_servers_have_recently_reported_a_store_that_is_neither_empty_nor_suspect():
     recent = {1: report(applied=1), 2: report(applied=0), 3: report(suspect=True)}
     assert survey(followers(4), recent, old={4: report()}).intact() == [1]

@@ -11,10 +11,11 @@ from attrs import evolve
 
 from distinv.client.open_calls import Completion
 from distinv.errors import NoQuorum, OutcomeUnknown, StoreDamaged, TimedOut
+from distinv.sharedlog import snapshots
 from distinv.sharedlog.relay import Relay
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
-from distinv.testing.simulator.cluster.settings import EVENTS_MAX, MS
+from distinv.testing.simulator.cluster.settings import EVENTS_MAX, FAST_TIMING, MS
 from distinv.testing.simulator.cluster.world import Spinning, World
 from distinv.testing.simulator.faults.kinds import ChangeKey, Damage
 from distinv.testing.simulator.faults.restore import lose_history
@@ -143,14 +144,25 @@ def test_restarted_server_keeps_a_received_snapshot_until_there_is_a_leader() ->
 
 
 @pytest.mark.slow
-def test_wrong_relay_is_outvoted_right_after_another_was_replaced() -> None:
+@pytest.mark.parametrize("number", [0, 2], ids=["the replacement", "another relay"])
+def test_wrong_relay_is_outvoted_right_after_a_replacement(number: int) -> None:
     run = running(3, shared_log=True, misread=0.01)  # Read errors shorten the repair timers.
-    replaced, _, wrong = run.servers
+    replaced = run.servers[0]
+    wrong = run.servers[number]
     replaced.lose_disk()
     run.start(replaced)
     wait(run, lambda: replaced.applied > 5)
     assert wrong.damage("diverge")
     wait(run, lambda: bool(wrong.engine.repair.damage))
+
+
+def only_saver(run: SimCluster, monkeypatch: pytest.MonkeyPatch) -> SimServer:
+    """Return the relay that normally saves snapshots, and keep the others from saving any."""
+    saver = min(run.servers, key=lambda each: each.node_id)
+    for other in run.servers:
+        if other is not saver:
+            monkeypatch.setattr(other.engine.node, "_is_snapshot_due", lambda: False)
+    return saver
 
 
 @pytest.mark.slow
@@ -159,11 +171,8 @@ def test_relay_publishes_no_snapshot_of_a_store_that_became_suspect(
     monkeypatch: pytest.MonkeyPatch, is_repaired: bool
 ) -> None:
     run = running(3, shared_log=True, keep=3, misread=0.01)
-    saver = min(run.servers, key=lambda each: each.node_id)
+    saver = only_saver(run, monkeypatch)
     relay = saver.engine.node
-    for other in run.servers:
-        if other is not saver:
-            monkeypatch.setattr(other.engine.node, "_is_snapshot_due", lambda: False)
     wait(run, lambda: relay._snapshots.is_saving)
     before = relay._snapshots.latest
     with monkeypatch.context() as patch:
@@ -175,6 +184,55 @@ def test_relay_publishes_no_snapshot_of_a_store_that_became_suspect(
         assert relay._snapshots.is_saving
     wait(run, lambda: not relay._snapshots.is_saving)
     assert relay._snapshots.latest == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("step", "condition", "copies"),
+    [("latest", "is_suspect", 0), ("latest", "withdrawn", 0), ("_has_all", "is_suspect", 1)],
+)
+def test_relay_checks_its_store_right_before_copying_and_publishing(
+    monkeypatch: pytest.MonkeyPatch, step: str, condition: str, copies: int
+) -> None:
+    run = running(1, shared_log=True, keep=3)
+    (saver,) = run.servers
+    relay = saver.engine.node
+    wait(run, lambda: not relay._snapshots.is_saving)
+    before = relay._snapshots.latest
+    copies_before = saver._snapshots.own_checks
+    ask_log = getattr(snapshots, step)
+
+    async def fail_meanwhile(*arguments: Any) -> Any:
+        answer = await ask_log(*arguments)
+        setattr(relay, condition, True)
+        return answer
+
+    monkeypatch.setattr(snapshots, step, fail_meanwhile)
+    wait(run, lambda: relay._snapshots.is_saving)
+    wait(run, lambda: not relay._snapshots.is_saving)
+    assert relay._snapshots.latest == before
+    assert saver._snapshots.own_checks == copies_before + copies
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_idle", [False, True])
+@pytest.mark.parametrize("fault", ["wrong store", "silent peer"])
+def test_relay_gives_its_peers_a_limited_time_to_dispute_a_snapshot(
+    monkeypatch: pytest.MonkeyPatch, fault: str, is_idle: bool
+) -> None:
+    monkeypatch.setitem(FAST_TIMING, "compact_us", 700 * MS)
+    run = running(2, shared_log=True, keep=3, misread=0.01, think_us=150 * MS)
+    saver = only_saver(run, monkeypatch)
+    schedule = saver.engine.node._snapshots
+    wait(run, lambda: schedule.is_saving)
+    if is_idle:
+        run.clients[0].crash()
+    if fault == "wrong store":
+        assert saver.damage("diverge")
+    else:
+        max(run.servers, key=lambda each: each.node_id).crash()
+    wait(run, lambda: not schedule.is_saving)
+    assert (schedule.latest is None) == (fault == "wrong store")
 
 
 # --- fault budget ---------------------------------------------------------------------------------

@@ -219,7 +219,13 @@ class Repair:
             last_reports[peer] = received.report
             if now - received.arrived_at < self._silence_us:
                 recent_reports[peer] = received.report
-        return Survey(servers, last_reports, recent_reports, has_voters=bool(self._node.voters))
+        return Survey(
+            servers,
+            last_reports,
+            recent_reports,
+            has_voters=bool(self._node.voters),
+            predecessors=self._node.predecessors(),
+        )
 
     # --- judging the store --------------------------------------------------------------------
 

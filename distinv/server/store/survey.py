@@ -6,6 +6,8 @@ of these reports. A server of protocol 3 or earlier sends none.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import frozen
 
 from distinv.entry import NodeId
@@ -24,6 +26,8 @@ class Survey:
     """The last reports of the servers that are still reporting."""
     has_voters: bool
     """Whether the log has a voter set. A shared log has none, and all of its servers are equal."""
+    predecessors: Sequence[NodeId] = ()
+    """The servers that have published the same addresses in a shared log as this server."""
 
     def suspects(self) -> dict[NodeId, bool]:
         """Return the servers that last reported a bad store, and whether each has withdrawn."""
@@ -64,7 +68,9 @@ class Survey:
         return server.votes or not self.has_voters
 
     def _is_replaced(self, silent: ServerInfo) -> bool:
-        """Return whether another server now reports from the address of a silent one."""
+        """Return whether this server or a reporting one now has the address of a silent one."""
+        if silent.node in self.predecessors:
+            return True
         addresses = [self.servers[peer].address for peer in self.recent_reports]
         return silent.address is not None and silent.address in addresses
 
