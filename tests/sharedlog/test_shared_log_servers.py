@@ -279,7 +279,9 @@ async def test_second_snapshot_is_not_installed_until_the_first_is_durable():
         async def follow_when_behind(first, deliver):
             if engine.node.log.base.index > last:
                 del connection.follow
-                await eventually(lambda: log.trimmed > first + 5, SNAPSHOT_DEADLINE_S)
+                # Once this relay reads on, it holds the log, so wait as long as the test does.
+                installed = engine.node.log.base.index
+                await eventually(lambda: log.trimmed > installed + 5, SNAPSHOT_DEADLINE_S)
             await MemoryLog.follow(connection, first, deliver)
 
         connection.follow = follow_when_behind
