@@ -28,17 +28,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {
-    "queries.FormerUnits",
-    "queries.FormerUnitsQuery",
-    "queries.HistoryWithFacts",
-    "queries.LatestCounts",
-    "queries.LatestCountsQuery",
-    "queries.LedgerPageWithFacts",
-    "queries.Thresholds",
-    "queries.ThresholdsQuery",
-    "queries.UncountedSinceQuery",
-}
+UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
@@ -48,8 +38,10 @@ FEATURES = {
     "SWITCHES UNIQUE_SESSIONS UNITS",
     4: "COUNTED_COMMITS LEADER_VALIDATES LIMIT_CHANGES ONE_COUNT_RULE REJECTIONS_DISCARDABLE "
     "ROW_CHECKSUMS SHORTAGE_HINTS STATE_COMPARISON UNANIMOUS_BOOTSTRAP",
+    5: "CHECKS_REJECTIONS EARLIEST_SHELF HEIR_INDEX LANDMARKS LEDGER_FACTS OWNED_ITEMS "
+    "PROGRESS_REPORTS STAGED_REMOVAL TRUSTED_SIGNALS",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 
