@@ -519,9 +519,7 @@ class Table:
                 previous = row[: self._key_size]
             links.append((previous, following))
         if linked:
-            # Without OR FAIL, SQLite copies each page that a statement with several rows changes,
-            # so that it could undo that statement alone. Callers abandon the whole transaction.
-            insert_rows(self._database, f"INSERT OR FAIL INTO {self.name}", linked)
+            insert_rows(self._database, f"INSERT INTO {self.name}", linked)
             self._link(links)
             self._count(linked, hashes)
         if plain:
