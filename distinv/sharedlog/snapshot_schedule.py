@@ -31,7 +31,7 @@ class SnapshotSchedule:
         """The last snapshot that this relay has failed to install."""
         self.is_saving = False
         self.payload_bytes = 0
-        """Size of the batches read since this relay last began a snapshot that has not failed."""
+        """Size of the batches that this relay has read since it last began a snapshot."""
         self._unsaved_bytes = 0
         """Size of the earlier batches, which stay in the log until a snapshot has been saved."""
         self.peer_lags_until_us = 0
@@ -79,11 +79,9 @@ class SnapshotSchedule:
     def end_saving(self, head: SnapshotHead | None) -> None:
         """Note the log's new snapshot, or None if saving has failed."""
         self.is_saving = False
-        if head is None:
-            self.payload_bytes += self._unsaved_bytes  # The snapshot is still due.
-        else:
+        if head is not None:
             self.latest = head
-        self._unsaved_bytes = 0
+            self._unsaved_bytes = 0
 
     def _new_entries(self, applied: int) -> int:
         """Return the number of applied entries that the log's snapshot lacks."""

@@ -39,19 +39,6 @@ def test_snapshot_is_due_after_twice_the_kept_entries_or_bytes() -> None:
     assert not schedule.has_grown_enough(100, rank=1)
 
 
-def test_snapshot_stays_due_until_it_has_been_saved() -> None:
-    schedule = new_schedule()
-    schedule.payload_bytes = 2 * LIMITS.log_keep_bytes
-    for _ in range(2):
-        schedule.begin_saving()
-        schedule.end_saving(None)
-        assert schedule.has_grown_enough(1, rank=1)
-        assert not schedule.has_grown_enough(1, rank=2)
-    schedule.begin_saving()
-    schedule.end_saving(head(1))
-    assert not schedule.has_grown_enough(1, rank=1)
-
-
 def test_second_server_waits_twice_as_long_for_a_snapshot() -> None:
     schedule = new_schedule()
     assert not schedule.has_grown_enough(2 * DUE_ENTRIES - 1, rank=2)
