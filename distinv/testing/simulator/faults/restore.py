@@ -48,7 +48,8 @@ def lose_history(cluster: SimCluster) -> str:
         restore()
         for client in cluster.clients:
             client.on_restore()
-        if cluster.plan.shared_log and cluster.plan.check_us:
+        call_us = cluster.plan.timeout_factor * world.timing.client_deadline_us
+        if cluster.plan.shared_log and cluster.plan.check_us > call_us // 2:
             _wait_for_snapshot_check(cluster)
         newcomer = _serve_new_client(cluster, random)
         _serve_old_clients(cluster, random)
