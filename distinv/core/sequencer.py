@@ -250,8 +250,8 @@ class Sequencer(ABC):
         """Return the addresses that the running servers have published in the shared log."""
         return ()
 
-    def predecessors(self) -> Sequence[NodeId]:
-        """Return the other servers that have published our own addresses in the shared log."""
+    def replaced_servers(self) -> Sequence[NodeId]:
+        """Return the servers of a shared log whose addresses a newer server has taken."""
         return ()
 
     def log_status(self) -> LogStatus | None:

@@ -13,6 +13,7 @@ class Member(NamedTuple):
     sender: Sender
     read_index: int
     """Index that the server had read up to when it wrote its latest record."""
+    first_seen_us: int
     seen_us: int
     clock_offset_us: int
     """The peer's clock (its `latest_us`) minus our monotonic clock.
@@ -31,6 +32,7 @@ class Members:
         self._members_max = max(1, limits.servers_max - 1)
         self._skew_us = timing.max_clock_skew_us
         self.own_addresses: tuple[Address, ...] = ()
+        self.first_own_record_us: int | None = None
         self._members: dict[int, Member] = {}
         """Members by node id, with the most recently seen last."""
 
@@ -44,7 +46,11 @@ class Members:
         if len(members) >= self._members_max:
             del members[next(iter(members))]  # This peer has been silent the longest.
         members[sender.node] = Member(
-            sender, envelope.read_index, time_us, envelope.latest_us - now
+            sender,
+            envelope.read_index,
+            first_seen_us=time_us if before is None else before.first_seen_us,
+            seen_us=time_us,
+            clock_offset_us=envelope.latest_us - now,
         )
         return before is None or before.sender != sender or not self.is_alive(before, time_us)
 
@@ -64,6 +70,24 @@ class Members:
             if self.is_alive(member, time_us) or (is_recent and not is_replaced):
                 known.append(member)
         return known
+
+    def replaced(self) -> list[Sender]:
+        """Return the peers that have written nothing since another server took their addresses.
+
+        Equal addresses alone prove nothing, because containers on different hosts can share them.
+        """
+        return [member.sender for member in self._members.values() if self._has_successor(member)]
+
+    def _has_successor(self, member: Member) -> bool:
+        addresses = member.sender.addresses
+        arrivals_us = [
+            peer.first_seen_us
+            for peer in self._members.values()
+            if peer.sender.addresses == addresses
+        ]
+        if self.own_addresses == addresses and self.first_own_record_us is not None:
+            arrivals_us.append(self.first_own_record_us)
+        return max(arrivals_us) > member.seen_us
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.

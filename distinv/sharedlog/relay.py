@@ -255,10 +255,8 @@ class Relay(Sequencer):
     def announced_addresses(self) -> list[Address]:
         return [address for peer in self.members.alive(self.time_us) for address in peer.addresses]
 
-    def predecessors(self) -> list[NodeId]:
-        own = self.members.own_addresses
-        peers = self.members.alive(self.time_us)
-        return [NodeId(peer.node) for peer in peers if peer.addresses == own]
+    def replaced_servers(self) -> list[NodeId]:
+        return [NodeId(peer.node) for peer in self.members.replaced()]
 
     def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
@@ -690,6 +688,8 @@ class Relay(Sequencer):
         entry = records.entry_of(record, envelope, log.last, log.last_time_us, term)
         self._add(entry)
         if sender.boot == self._sender.boot:
+            if self.members.first_own_record_us is None:
+                self.members.first_own_record_us = entry.time_us
             self._check_clock(record, envelope)
             self._on_own_record(envelope, entry.index)
         else:

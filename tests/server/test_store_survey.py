@@ -50,18 +50,11 @@ def test_majority_leaves_out_only_abstainers_and_stopped_learners(
     assert survey([*followers(2), third], recent, has_voters=has_voters).majority() == majority
 
 
-@pytest.mark.parametrize(("port", "majority"), [(1, 2), (3, 3)])
-def test_majority_leaves_out_a_silent_relay_whose_address_another_reports_from(port, majority):
-    ports = {1: 1, 2: 2, 3: port}
-    relays = [ServerInfo(node, "s", ("host", ports[node]), "relay", 100, False) for node in ports]
-    assert survey(relays, {1: report(), 2: report()}, has_voters=False).majority() == majority
-
-
 @pytest.mark.parametrize(("reporting", "majority"), [((1, 2), 2), ((1, 2, 3), 3)])
-def test_majority_leaves_out_a_relay_at_our_own_addresses_only_if_silent(reporting, majority):
+def test_majority_leaves_out_a_replaced_relay_only_if_silent(reporting, majority):
     relays = {node: server(node, role="relay", votes=False) for node in (1, 2, 3)}
     reports = {node: report() for node in reporting}
-    found = Survey(relays, reports, reports, has_voters=False, predecessors=[3])
+    found = Survey(relays, reports, reports, has_voters=False, replaced=[3])
     assert found.majority() == majority
 
 

@@ -156,6 +156,25 @@ def test_wrong_relay_is_outvoted_right_after_a_replacement(number: int) -> None:
     wait(run, lambda: bool(wrong.engine.repair.damage))
 
 
+@pytest.mark.slow
+def test_relays_with_equal_addresses_count_while_they_write_to_the_log() -> None:
+    """Containers on different hosts can have equal addresses. Two of five are no majority."""
+    run = running(5, shared_log=True, misread=0.01, think_us=40 * MS)
+    let_pass(run, 600 * MS)
+    for server in run.servers:
+        relay = server.engine.node
+        relay.settings = evolve(relay.settings, addresses=lambda: [("container", 7000)])
+        relay._addresses_at = relay._announce_at = relay.now
+    let_pass(run, 500 * MS)
+    observer = run.servers[0]
+    for unheard in run.servers[3:]:
+        run.world.block(unheard.host, observer.host, run.world.now + 100_000 * MS)
+    let_pass(run, 1_000 * MS)
+    survey = observer.engine.repair._take_survey(observer.engine.node.now)
+    assert len(survey.recent_reports) == 2
+    assert survey.majority() == 3
+
+
 def only_saver(run: SimCluster, monkeypatch: pytest.MonkeyPatch) -> SimServer:
     """Return the relay that normally saves snapshots, and keep the others from saving any."""
     saver = min(run.servers, key=lambda each: each.node_id)

@@ -224,7 +224,7 @@ class Repair:
             last_reports,
             recent_reports,
             has_voters=bool(self._node.voters),
-            predecessors=self._node.predecessors(),
+            replaced=self._node.replaced_servers(),
         )
 
     # --- judging the store --------------------------------------------------------------------

@@ -26,8 +26,8 @@ class Survey:
     """The last reports of the servers that are still reporting."""
     has_voters: bool
     """Whether the log has a voter set. A shared log has none, and all of its servers are equal."""
-    predecessors: Sequence[NodeId] = ()
-    """The servers that have published the same addresses in a shared log as this server."""
+    replaced: Sequence[NodeId] = ()
+    """The servers of a shared log whose addresses a newer server has taken."""
 
     def suspects(self) -> dict[NodeId, bool]:
         """Return the servers that last reported a bad store, and whether each has withdrawn."""
@@ -59,20 +59,13 @@ class Survey:
             # An abstaining server needs a snapshot first. A disputed store is not copied, so
             # waiting for that server would deadlock.
             return not report.abstains
-        server = self.servers[peer]
-        if not self.has_voters and self._is_replaced(server):
+        if peer in self.replaced:
             return False  # A shared log has no leader that would remove this server.
+        server = self.servers[peer]
         if server.role != "unreachable":
             return True
         # The leader still lists a learner or a former voter that has stopped, perhaps permanently.
         return server.votes or not self.has_voters
-
-    def _is_replaced(self, silent: ServerInfo) -> bool:
-        """Return whether this server or a reporting one now has the address of a silent one."""
-        if silent.node in self.predecessors:
-            return True
-        addresses = [self.servers[peer].address for peer in self.recent_reports]
-        return silent.address is not None and silent.address in addresses
 
     def can_take_over(self, peer: NodeId) -> bool:
         """Return whether a server could accept the commands of this server's clients."""
