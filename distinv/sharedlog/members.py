@@ -71,23 +71,24 @@ class Members:
                 known.append(member)
         return known
 
-    def replaced(self) -> list[Sender]:
-        """Return the peers that have written nothing since another server took their addresses.
+    def replaced(self, time_us: int) -> list[Sender]:
+        """Return the peers that have written nothing since a running server took their addresses.
 
         Equal addresses alone prove nothing, because containers on different hosts can share them.
         """
-        return [member.sender for member in self._members.values() if self._has_successor(member)]
+        members = self._members.values()
+        return [member.sender for member in members if self._has_successor(member, time_us)]
 
-    def _has_successor(self, member: Member) -> bool:
+    def _has_successor(self, member: Member, time_us: int) -> bool:
         addresses = member.sender.addresses
         arrivals_us = [
             peer.first_seen_us
             for peer in self._members.values()
-            if peer.sender.addresses == addresses
+            if peer.sender.addresses == addresses and self.is_alive(peer, time_us)
         ]
         if self.own_addresses == addresses and self.first_own_record_us is not None:
             arrivals_us.append(self.first_own_record_us)
-        return max(arrivals_us) > member.seen_us
+        return any(arrival_us > member.seen_us for arrival_us in arrivals_us)
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.

@@ -256,7 +256,7 @@ class Relay(Sequencer):
         return [address for peer in self.members.alive(self.time_us) for address in peer.addresses]
 
     def replaced_servers(self) -> list[NodeId]:
-        return [NodeId(peer.node) for peer in self.members.replaced()]
+        return [NodeId(peer.node) for peer in self.members.replaced(self.time_us)]
 
     def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
