@@ -77,8 +77,7 @@ def lose_records(cluster: LogCluster) -> str:
     def running() -> list[str]:
         return [server.name for server in cluster.quorum if server.alive]
 
-    # A server reads no records while it checks a snapshot.
-    if not world.run_until(world.now + cluster.plan.recovery_us, lambda: not running()):
+    if not world.run_until(world.now + timeout_us, lambda: not running()):
         return f"safety: the shared log lost records, but the servers {running()} did not stop"
     return ""
 
