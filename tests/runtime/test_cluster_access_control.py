@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
@@ -370,7 +371,8 @@ def test_credential_commands_work_across_hosts(
                 return status, printed.out + printed.err
 
             async def run(*words: str) -> tuple[int, str]:
-                return await anyio.to_thread.run_sync(type_in, *words)
+                # One of anyio's threads could be from an earlier test, outside the namespace.
+                return await asyncio.to_thread(type_in, *words)
 
             _, text = await run("credential", "till-7", "--may", "sell,read", "--key", known)
             file.write_text(text)

@@ -268,21 +268,20 @@ def network() -> Any:
 
 @pytest.mark.parametrize("more", [(), ("--transport", "tcp")])
 @pytest.mark.slow
-def test_torture_campaign_passes_in_network_namespaces(
-    capsys: pytest.CaptureFixture[str], more: tuple[str, ...]
-) -> None:
-    """Run end to end with real broadcasts, encryption and link faults."""
-    status, report = torture(
-        *(capsys, "--namespaces", "--duration", "5", "--servers", "3", "--seed", "1", *more),
-    )
+def test_torture_campaign_passes_in_network_namespaces(more: tuple[str, ...]) -> None:
+    """Run end to end with real broadcasts, encryption and link faults.
+
+    The campaign uses worker threads, so it needs its own process (see `Namespaces.entered`).
+    """
+    command = [sys.executable, "-m", "distinv", "torture", "--json", "--namespaces"]
+    command += ["--duration", "5", "--servers", "3", "--seed", "1", *more]
+    campaign = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    report = json.loads(campaign.stdout.splitlines()[-1])
     if report["verdict"] == "skipped":
         pytest.skip(report["reason"])
     assert report["problems"] == []
-    assert (status, report["verdict"], report["namespaces"]) == (0, "ok", True)
+    assert (campaign.returncode, report["verdict"], report["namespaces"]) == (0, "ok", True)
     assert not any(map(privileges._is_orphan, privileges._namespaces()))
-    assert not [
-        name for name in privileges._namespaces() if name.startswith(privileges.name_of(""))
-    ]
 
 
 _LISTEN = """

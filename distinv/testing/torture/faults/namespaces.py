@@ -82,7 +82,11 @@ class Namespaces:
 
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """Move this thread, and any threads and processes it starts, to the clients' namespace."""
+        """Move this thread, and any threads and processes it starts, to the clients' namespace.
+
+        Other threads stay where they are, and new threads are not moved back. anyio and trio keep
+        their worker threads between event loops, so a block that uses those needs its own process.
+        """
         with open("/proc/thread-self/ns/net", "rb") as home:
             with Path("/run/netns", self._clients).open("rb") as clients:
                 _enter(clients.fileno())
