@@ -75,20 +75,23 @@ class Members:
         """Return the peers that have written nothing since a running server took their addresses.
 
         Equal addresses alone prove nothing, because containers on different hosts can share them.
+        A peer is therefore not replaced if any running server had its addresses at the same time.
         """
         members = self._members.values()
         return [member.sender for member in members if self._has_successor(member, time_us)]
 
     def _has_successor(self, member: Member, time_us: int) -> bool:
         addresses = member.sender.addresses
-        arrivals_us = [
-            peer.first_seen_us
-            for peer in self._members.values()
-            if peer.sender.addresses == addresses and self.is_alive(peer, time_us)
-        ]
+        arrivals_us = []
+        for peer in self._members.values():
+            if peer is member or peer.sender.addresses != addresses:
+                continue
+            is_predecessor = peer.seen_us < member.first_seen_us
+            if self.is_alive(peer, time_us) and not is_predecessor:
+                arrivals_us.append(peer.first_seen_us)
         if self.own_addresses == addresses and self.first_own_record_us is not None:
             arrivals_us.append(self.first_own_record_us)
-        return any(arrival_us > member.seen_us for arrival_us in arrivals_us)
+        return bool(arrivals_us) and min(arrivals_us) > member.seen_us
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.
