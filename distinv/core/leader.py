@@ -484,6 +484,8 @@ class Leader:
         """Adjust for a pause of this process, so that the followers do not appear silent."""
         for progress in self._peers.values():
             progress.last_heard = min(progress.last_heard + late_us, self._node.now)
+            # `is_replaced` compares the two times, so they must move together.
+            progress.served_since = min(progress.served_since + late_us, self._node.now)
         if late_us > self._node.timing.suspect_ceiling_us:
             self._clock_round = self.begin_round()
 
@@ -554,7 +556,12 @@ class Leader:
         If the new server joined with a non-empty log, the names may match by coincidence, so the
         leader first gives the peer time to restart. A wrong guess is harmless, because the peer can
         return as a learner.
+
+        The newer server may have received another server's vote from an earlier leader. This
+        leader then cannot tell which of the two is newer. It assumes that the peer is the older
+        one if the peer has never responded, and a learner could take its vote.
         """
+        node = self._node
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):
             return False
@@ -563,12 +570,21 @@ class Leader:
             for other, each in self._peers.items()
             if self.reaches(other) and self.name_of(other) == name
         ]
-        if len(same_name) != 1 or name == self._node.server_name:
+        leader_has_name = name == node.server_name
+        if len(same_name) + leader_has_name != 1:
             return False
-        if same_name[0].served_since <= progress.last_heard:
-            return False
-        silent_us = self._node.now - progress.last_heard
-        return same_name[0].joined_empty is True or silent_us > self._node.timing.link_idle_us
+        had_time_to_restart = node.now - progress.last_heard > node.timing.link_idle_us
+        if same_name and same_name[0].served_since > progress.last_heard:
+            return same_name[0].joined_empty is True or had_time_to_restart
+        has_responded = progress.joined_empty is not None
+        return had_time_to_restart and not has_responded and self._has_willing_learner()
+
+    def _has_willing_learner(self) -> bool:
+        """Return whether a running learner has said that it may be promoted."""
+        return any(
+            each.abstains is False and self.reaches(peer) and not self._node.is_voter(peer)
+            for peer, each in self._peers.items()
+        )
 
     def _check_reachability(self) -> None:
         """Emit `MembersChanged` if the set of unreachable peers has changed, so that operators and

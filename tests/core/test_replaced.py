@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
+from core_builders import voter_set
 from core_harness import MS, CoreCluster, Server
 
 from distinv.config import Timing
+from distinv.entry import Voter, VoterSet
 
 SLOW_TO_EVICT = Timing(autopilot_us=100 * MS)
 
@@ -78,3 +80,60 @@ def test_restarted_leader_keeps_its_vote_if_a_learner_has_the_same_name(down_ms:
     cluster[3].start()
     cluster.run(10_000)
     assert cluster[1].node.voters == (1, 2, 3)
+
+
+def two_voters_with_one_name(monkeypatch: pytest.MonkeyPatch, learners: int = 1) -> CoreCluster:
+    """Return five voters without a leader, of which 4 and 5 are both called "s5"."""
+    founded = voter_set(range(1, 6))
+    voters = tuple(Voter(4, "s5") if each.node == 4 else each for each in founded.voters)
+    renamed = VoterSet("shop", founded.cluster_id, voters)
+    monkeypatch.setattr("core_builders.voter_set", lambda ids: renamed)
+    timing = evolve(SLOW_TO_EVICT, link_idle_us=3_000 * MS, promote_after_us=0)
+    cluster = CoreCluster(5, learners=learners, timing=timing)
+    cluster[4].node.server_name = "s5"
+    return cluster
+
+
+@pytest.mark.parametrize("leader", [1, 4])
+def test_new_leader_replaces_an_old_id_whose_successor_already_votes(monkeypatch, leader) -> None:
+    """Two servers were recreated, and the first to catch up received the other's old vote."""
+    cluster = two_voters_with_one_name(monkeypatch)
+    cluster[5].crash()
+    cluster.elect(leader)
+    cluster.run(2_500)
+    assert cluster[leader].node.voters == (1, 2, 3, 4, 5), "the old id must get time to restart"
+    assert cluster.run(2_000, lambda: cluster[leader].node.voters == (1, 2, 3, 4, 6))
+
+
+def test_voter_that_has_run_beside_another_of_its_name_keeps_its_vote(monkeypatch) -> None:
+    cluster = two_voters_with_one_name(monkeypatch)
+    cluster.elect(1)
+    cluster.run(200)
+    cluster[5].crash()
+    cluster.run(5_000)
+    assert cluster[1].node.voters == (1, 2, 3, 4, 5)
+
+
+def test_two_voters_with_one_name_do_not_shrink_the_set(monkeypatch) -> None:
+    cluster = two_voters_with_one_name(monkeypatch, learners=0)
+    cluster[5].crash()
+    cluster.elect(1)
+    cluster.run(5_000)
+    assert cluster[1].node.voters == (1, 2, 3, 4, 5)
+
+
+def test_leader_remembers_the_newer_server_after_a_pause() -> None:
+    cluster = CoreCluster(3, learners=1, timing=SLOW_TO_EVICT)
+    cluster[4].crash()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
+    cluster.run(10)
+    cluster[4].start()
+    cluster[4].node.server_name = "s3"
+    cluster.run(50)
+    cluster.announce()
+    assert cluster.run(50, lambda: 4 in peers(leader))
+    cluster.run(200)
+    leader.node.role.discount_pause(200 * MS)
+    assert cluster.run(3_000, lambda: leader.node.voters == (1, 2, 4))
