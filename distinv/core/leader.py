@@ -556,12 +556,7 @@ class Leader:
         If the new server joined with a non-empty log, the names may match by coincidence, so the
         leader first gives the peer time to restart. A wrong guess is harmless, because the peer can
         return as a learner.
-
-        The newer server may have received another server's vote from an earlier leader. This
-        leader then cannot tell which of the two is newer. It assumes that the peer is the older
-        one if the peer has never responded, and a learner could take its vote.
         """
-        node = self._node
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):
             return False
@@ -570,21 +565,29 @@ class Leader:
             for other, each in self._peers.items()
             if self.reaches(other) and self.name_of(other) == name
         ]
-        leader_has_name = name == node.server_name
-        if len(same_name) + leader_has_name != 1:
+        if len(same_name) != 1 or name == self._node.server_name:
             return False
-        had_time_to_restart = node.now - progress.last_heard > node.timing.link_idle_us
-        if same_name and same_name[0].served_since > progress.last_heard:
-            return same_name[0].joined_empty is True or had_time_to_restart
-        has_responded = progress.joined_empty is not None
-        return had_time_to_restart and not has_responded and self._has_willing_learner()
+        if same_name[0].served_since <= progress.last_heard:
+            return False
+        silent_us = self._node.now - progress.last_heard
+        return same_name[0].joined_empty is True or silent_us > self._node.timing.link_idle_us
 
-    def _has_willing_learner(self) -> bool:
-        """Return whether a running learner has said that it may be promoted."""
-        return any(
-            each.abstains is False and self.reaches(peer) and not self._node.is_voter(peer)
-            for peer, each in self._peers.items()
-        )
+    def may_be_old_id(self, voter: NodeId) -> bool:
+        """Return whether a voter may have been replaced before this leader was elected.
+
+        The new server may have received another server's vote, so that both ids are voters. This
+        leader cannot tell which is newer. It suspects a voter that has never responded to it, has
+        had time to restart, and shares its name with exactly one running server.
+        """
+        node = self._node
+        progress = self._peers.get(voter)
+        if progress is None or progress.joined_empty is not None:
+            return False
+        if node.now - progress.last_heard <= node.timing.link_idle_us:
+            return False
+        names = [self.name_of(peer) for peer in self._peers if self.reaches(peer)]
+        names.append(node.server_name)
+        return names.count(self.name_of(voter)) == 1
 
     def _check_reachability(self) -> None:
         """Emit `MembersChanged` if the set of unreachable peers has changed, so that operators and

@@ -60,7 +60,7 @@ class FollowerProgress:
     name: str = ""
     """The server's name, if it is a learner or a former voter."""
     served_since: int = field(init=False)
-    """Time at which the follower joined, or at which this leadership began."""
+    """Time at which the follower joined, or at which this leadership began, plus any pauses."""
     abstains: bool | None = None
     """Whether the follower has opted out of automatic promotion to voter. None means that it has
     not said yet.

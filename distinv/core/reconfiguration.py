@@ -335,10 +335,25 @@ class Reconfiguration:
             # The intended replacement for a removed voter has disappeared, so keep that voter.
             members = [self._without_unconfirmed_removal(member) for member in members]
             best = self._best(members)
+        if best == self._voting():
+            best = self._with_old_id_exchanged(members)
         if node.self_id in best:
             self._move_toward(best)
         else:
             self._prepare_own_removal(members, best)
+
+    def _with_old_id_exchanged(self, members: list[Member]) -> tuple[NodeId, ...]:
+        """Return the current voters, with a ready learner in place of one that may be an old id.
+
+        The names may match by coincidence, so the set must keep its size.
+        """
+        current = self._voting()
+        old_id = next(filter(self._leader.may_be_old_id, current), None)
+        if old_id is None:
+            return current
+        assumed = [evolve(each, gone=True) if each.node == old_id else each for each in members]
+        best = self._best(assumed)
+        return best if len(best) == len(current) else current
 
     def _without_unconfirmed_removal(self, member: Member) -> Member:
         """Return a member as staying if it is another voter whose removal was not confirmed."""

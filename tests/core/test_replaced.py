@@ -9,6 +9,7 @@ from core_harness import MS, CoreCluster, Server
 
 from distinv.config import Timing
 from distinv.entry import Voter, VoterSet
+from distinv.wire.messages import Append
 
 SLOW_TO_EVICT = Timing(autopilot_us=100 * MS)
 
@@ -120,6 +121,17 @@ def test_two_voters_with_one_name_do_not_shrink_the_set(monkeypatch) -> None:
     cluster.elect(1)
     cluster.run(5_000)
     assert cluster[1].node.voters == (1, 2, 3, 4, 5)
+
+
+def test_old_id_keeps_its_vote_while_the_learner_lags(monkeypatch) -> None:
+    cluster = two_voters_with_one_name(monkeypatch)
+    cluster[5].crash()
+    leader = cluster.elect(1)
+    cluster.run(1_000)
+    cluster.hold_between(lambda source, to, message: to == 6 and isinstance(message, Append))
+    leader.submit(1)
+    cluster.run(6_000)
+    assert leader.node.voters == (1, 2, 3, 4, 5)
 
 
 def test_leader_remembers_the_newer_server_after_a_pause() -> None:
