@@ -28,6 +28,8 @@ class Members:
     def __init__(self, timing: Timing, limits: Limits) -> None:
         self.silence_us = 3 * timing.beacon_us
         """Time without a record after which a server counts as unreachable."""
+        self._answer_us = 10 * timing.retry_us
+        """Time that a peer gets to answer a new process. It normally needs `retry_us`."""
         self._forget_us = self.silence_us + timing.evict_after_us
         self._members_max = max(1, limits.servers_max - 1)
         self._skew_us = timing.max_clock_skew_us
@@ -66,8 +68,8 @@ class Members:
         known = []
         for member in self._members.values():
             is_recent = time_us - member.seen_us < self._forget_us
-            is_replaced = member.sender.addresses in taken
-            if self.is_alive(member, time_us) or (is_recent and not is_replaced):
+            has_lost_addresses = member.sender.addresses in taken
+            if self.is_alive(member, time_us) or (is_recent and not has_lost_addresses):
                 known.append(member)
         return known
 
@@ -75,12 +77,23 @@ class Members:
         """Return the peers that have written nothing since a running server took their addresses.
 
         Equal addresses alone prove nothing, because containers on different hosts can share them.
-        A peer is therefore not replaced if any running server had its addresses at the same time.
+        But a running peer answers the first record of every process, so it first gets time to
+        answer both its successor and this server.
         """
-        members = self._members.values()
-        return [member.sender for member in members if self._has_successor(member, time_us)]
+        if self.first_own_record_us is None:
+            return []
+        replaced = []
+        for member in self._members.values():
+            shared_us = self._shared_since_us(member, time_us)
+            if shared_us is None or shared_us <= member.seen_us:
+                continue
+            asked_us = max(shared_us, self.first_own_record_us)
+            if time_us - asked_us >= self._answer_us:
+                replaced.append(member.sender)
+        return replaced
 
-    def _has_successor(self, member: Member, time_us: int) -> bool:
+    def _shared_since_us(self, member: Member, time_us: int) -> int | None:
+        """Return when another running server was first seen with a peer's addresses, if ever."""
         addresses = member.sender.addresses
         arrivals_us = []
         for peer in self._members.values():
@@ -91,7 +104,7 @@ class Members:
                 arrivals_us.append(peer.first_seen_us)
         if self.own_addresses == addresses and self.first_own_record_us is not None:
             arrivals_us.append(self.first_own_record_us)
-        return bool(arrivals_us) and min(arrivals_us) > member.seen_us
+        return min(arrivals_us, default=None)
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.
