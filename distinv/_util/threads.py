@@ -13,7 +13,8 @@ from __future__ import annotations
 import _thread
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Protocol
 
@@ -48,16 +49,27 @@ def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread 
         thread = threading.Thread(target=run, name=name, daemon=True)
         thread.start()
         return thread
-
-    def run_with_hub() -> None:
-        hub = import_module("gevent").get_hub()
-        try:
-            run()
-        finally:
-            hub.destroy(destroy_loop=True)
-
-    _unpatched("start_new_thread")(run_with_hub, ())
+    # The first hub imports gevent's loop, and two threads that do so at once can deadlock.
+    import_module("gevent").get_hub()
+    _unpatched("start_new_thread")(run, ())
     return None
+
+
+@contextmanager
+def own_gevent_hub() -> Iterator[None]:
+    """Under gevent, give this native thread a hub for the duration of the block.
+
+    Such a thread cannot be joined, so it must report its end only after the block. Python can crash
+    if it exits while a hub is being destroyed.
+    """
+    if not uses_gevent():
+        yield
+        return
+    hub = import_module("gevent").get_hub()
+    try:
+        yield
+    finally:
+        hub.destroy(destroy_loop=True)
 
 
 class Signal(Protocol):

@@ -21,7 +21,14 @@ import anyio
 from anyio.abc import TaskGroup
 
 from distinv._util.eventloop import steady_loop, threadsafe_scheduler
-from distinv._util.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
+from distinv._util.threads import (
+    Signal,
+    native_ident,
+    new_signal,
+    own_gevent_hub,
+    start_native_thread,
+    uses_gevent,
+)
 from distinv.client.attempts import wait_without_table
 from distinv.client.driver import ClientDriver
 from distinv.client.lending import Lender
@@ -194,7 +201,8 @@ class LoopThread:
         self._ident = native_ident()
         options = self._loop_options()
         try:
-            anyio.run(self._serve, backend=self._backend, backend_options=options)
+            with own_gevent_hub():
+                anyio.run(self._serve, backend=self._backend, backend_options=options)
         except BaseException as error:
             # Callers should see the original error, not the task groups' wrappers.
             while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 import threading
 from contextlib import nullcontext
 from contextvars import Context, ContextVar
@@ -143,3 +145,23 @@ def test_new_job_recalls_the_loan(loop, monkeypatch):
     monkeypatch.setattr(Lender, "recall", lambda lender: recalls.append(lender))
     loop.call(lambda: None)
     assert len(recalls) == 1
+
+
+_STOP_UNDER_GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+import gevent
+from contextlib import nullcontext
+from distinv.client.loop_thread import LoopThread
+
+loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: print(hub.loop))
+loop.start()
+hub = loop.call(gevent.get_hub)
+loop.stop()
+"""
+
+
+def test_gevent_hub_is_destroyed_before_the_end_is_reported():
+    """Otherwise the process could exit in the middle of a greenlet switch, and crash."""
+    command = [sys.executable, "-c", _STOP_UNDER_GEVENT]
+    assert subprocess.check_output(command, text=True, timeout=120) == "None\n"
