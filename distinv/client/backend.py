@@ -16,6 +16,7 @@ import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Future, require_running_clock
+from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import Backend
@@ -301,6 +302,10 @@ class ClientBackend(Backend):
                 await anyio.sleep(RETRY_AFTER)  # Avoid a busy loop if the query fails immediately.
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
+        if uses_gevent():
+            # A worker would be a greenlet, and block this loop anyway. anyio could also pick a
+            # worker of another client's thread, which may have ended.
+            return work()
         return await anyio.to_thread.run_sync(work)
 
     async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:

@@ -13,7 +13,6 @@ from types import TracebackType
 from typing import Self
 
 import anyio
-import anyio.to_thread
 from attrs import evolve, fields_dict
 
 from distinv._util.clock import monotonic_us

@@ -20,7 +20,6 @@ from types import TracebackType
 from typing import NoReturn
 
 import anyio
-import anyio.to_thread
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness

@@ -34,18 +34,24 @@ from distinv.transport.udp import open_udp
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[str]:
-    """Run a server with 100 mugs in stock, and yield its address."""
+def empty_server(tmp_path: Path) -> Iterator[str]:
+    """Run a server, and yield its address."""
     config = evolve(quick(), network=evolve(quick().network, beacon_port=free_port()))
     cluster = Cluster(
         "shop", data_dir=tmp_path / "node", expect=1, bind="127.0.0.1:0", config=config
     )
     with start_blocking_portal() as portal, portal.wrap_async_context_manager(cluster):
         portal.call(cluster.ready)
-        with sync.InventoryClient("shop", servers=[cluster.address]) as client:
-            client.put_item("MUG")
-            client.receive({"MUG": 100})
         yield f"localhost:{cluster.address[1]}"
+
+
+@pytest.fixture
+def server(empty_server: str) -> str:
+    """Return the address of a server with 100 mugs in stock."""
+    with sync.InventoryClient("shop", servers=[empty_server]) as client:
+        client.put_item("MUG")
+        client.receive({"MUG": 100})
+    return empty_server
 
 
 @pytest.mark.slow
@@ -80,6 +86,30 @@ def test_blocking_client_works_in_gunicorn_gevent_worker(
             assert get("wait") == {"query": 1, "waits": True, "retry": "outcome_unknown"}
         finally:
             gunicorn.send_signal(signal.SIGINT)
+
+
+_EXPORTS_UNDER_GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+import sys
+from distinv.sync import PartitionedClient
+
+for name in ("first.csv", "second.csv"):
+    with PartitionedClient(["shop"], servers=[sys.argv[1]]) as client:
+        client.put_item("MUG")
+        client.receive({"MUG": 1})
+        client.export(name)
+"""
+
+
+@pytest.mark.slow
+def test_successive_partitioned_clients_export_under_gevent(
+    empty_server: str, tmp_path: Path
+) -> None:
+    """A client must not use a worker that is a greenlet of an earlier client's thread."""
+    command = [sys.executable, "-c", _EXPORTS_UNDER_GEVENT, empty_server]
+    subprocess.run(command, cwd=tmp_path, timeout=120, check=True)
+    assert "MUG" in (tmp_path / "second.csv").read_text()
 
 
 @pytest.mark.parametrize("caller", ["asyncio", "trio"])
