@@ -44,7 +44,10 @@ def native_ident() -> int:
 
 
 def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
-    """Call `run` in a native daemon thread. Return its `Thread`, or None under gevent."""
+    """Call `run` in a native daemon thread. Return its `Thread`, or None under gevent.
+
+    `run` must enter `own_gevent_hub` before it uses sockets or locks.
+    """
     if not uses_gevent():
         thread = threading.Thread(target=run, name=name, daemon=True)
         thread.start()

@@ -5,11 +5,11 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
-from threading import Thread
 
 import anyio
 
 from distinv._util.hosts import format_address, host_rank
+from distinv._util.threads import own_gevent_hub, start_native_thread
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, ipv6_interfaces
@@ -105,19 +105,27 @@ async def _lookup(name: str) -> list[str]:
     """
     results: list[list[str] | OSError] = []
     here, there = socket.socketpair()
+    # Closing this descriptor wakes the task. Under gevent, a socket object belongs to one thread.
+    wake_up = there.detach()
 
     def run() -> None:
-        with there:  # Closing this socket wakes the waiting task.
-            family = socket.AF_UNSPEC if ipv6_interfaces() else socket.AF_INET
-            try:
+        try:
+            with own_gevent_hub():
+                family = socket.AF_UNSPEC if ipv6_interfaces() else socket.AF_INET
                 entries = socket.getaddrinfo(name, None, family, socket.SOCK_DGRAM)
-            except OSError as error:
-                results.append(error)
-            else:
-                results.append([from_sockaddr(entry[4])[0] for entry in entries])
+        except OSError as error:
+            results.append(error)
+        else:
+            results.append([from_sockaddr(entry[4])[0] for entry in entries])
+        finally:
+            socket.close(wake_up)
 
     with here:
-        Thread(target=run, name=f"resolve {name}", daemon=True).start()
+        try:
+            start_native_thread(run, f"resolve {name}")
+        except RuntimeError:  # The system cannot create another thread.
+            socket.close(wake_up)
+            raise
         await anyio.wait_readable(here)
     (result,) = results
     if isinstance(result, OSError):

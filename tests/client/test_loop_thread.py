@@ -165,3 +165,37 @@ def test_gevent_hub_is_destroyed_before_the_end_is_reported():
     """Otherwise the process could exit in the middle of a greenlet switch, and crash."""
     command = [sys.executable, "-c", _STOP_UNDER_GEVENT]
     assert subprocess.check_output(command, text=True, timeout=120) == "None\n"
+
+
+_STOP_DURING_A_LOOKUP = """
+import _socket, _thread
+never = _thread.allocate_lock()
+never.acquire()
+from gevent import monkey
+monkey.patch_all()
+import anyio
+from contextlib import nullcontext
+from distinv.client.loop_thread import LoopThread
+from distinv.transport.resolve import _lookup
+
+asked = []
+_socket.getaddrinfo = lambda name, *_: (asked.append(name), never.acquire())
+
+async def abandon_lookup():
+    async with anyio.create_task_group() as group:
+        group.start_soon(_lookup, "localhost")
+        while not asked:
+            await anyio.sleep(0.01)
+        group.cancel_scope.cancel()
+
+loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
+loop.start()
+loop.call(abandon_lookup)
+loop.stop()
+print("stopped")
+"""
+
+
+def test_stop_under_gevent_does_not_wait_for_a_name_server():
+    command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP]
+    assert subprocess.check_output(command, text=True, timeout=120) == "stopped\n"
