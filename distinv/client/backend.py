@@ -12,6 +12,7 @@ from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
 
 import anyio
+import anyio.lowlevel
 import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
@@ -303,8 +304,9 @@ class ClientBackend(Backend):
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
         if uses_gevent():
-            # A worker would be a greenlet, and block this loop anyway. anyio could also pick a
-            # worker of another client's thread, which may have ended.
+            # anyio shares its workers among threads, but gevent's queues work within one thread.
+            # A worker would usually be a greenlet, and block this loop anyway.
+            await anyio.lowlevel.checkpoint()
             return work()
         return await anyio.to_thread.run_sync(work)
 

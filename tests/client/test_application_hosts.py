@@ -90,8 +90,8 @@ def test_blocking_client_works_in_gunicorn_gevent_worker(
 
 _EXPORTS_UNDER_GEVENT = """
 from gevent import monkey
-monkey.patch_all()
 import sys
+monkey.patch_all(thread=sys.argv[2] == "True")
 from distinv.sync import PartitionedClient
 
 for name in ("first.csv", "second.csv"):
@@ -103,11 +103,12 @@ for name in ("first.csv", "second.csv"):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("patches_threads", [True, False])
 def test_successive_partitioned_clients_export_under_gevent(
-    empty_server: str, tmp_path: Path
+    patches_threads: bool, empty_server: str, tmp_path: Path
 ) -> None:
     """A client must not use a worker that is a greenlet of an earlier client's thread."""
-    command = [sys.executable, "-c", _EXPORTS_UNDER_GEVENT, empty_server]
+    command = [sys.executable, "-c", _EXPORTS_UNDER_GEVENT, empty_server, str(patches_threads)]
     subprocess.run(command, cwd=tmp_path, timeout=120, check=True)
     assert "MUG" in (tmp_path / "second.csv").read_text()
 
