@@ -582,7 +582,7 @@ class Leader:
         node = self._node
         progress = self._peers.get(voter)
         if progress is None or progress.joined_empty is not None:
-            return False
+            return False  # The voter is this leader, or has responded to it.
         if node.now - progress.last_heard <= node.timing.link_idle_us:
             return False
         names = [self.name_of(peer) for peer in self._peers if self.reaches(peer)]

@@ -78,7 +78,8 @@ class Members:
 
         Equal addresses alone prove nothing, because containers on different hosts can share them.
         But a running peer answers the first record of every process, so it first gets time to
-        answer both its successor and this server.
+        answer both its successor and this server. A peer that has already run beside another with
+        its addresses is never returned.
         """
         if self.first_own_record_us is None:
             return []
@@ -93,7 +94,10 @@ class Members:
         return replaced
 
     def _shared_since_us(self, member: Member, time_us: int) -> int | None:
-        """Return when another running server was first seen with a peer's addresses, if ever."""
+        """Return the earliest arrival of another running server that has a peer's addresses.
+
+        Servers that fell silent before the peer arrived are left out.
+        """
         addresses = member.sender.addresses
         arrivals_us = []
         for peer in self._members.values():
