@@ -372,7 +372,7 @@ def test_credential_commands_work_across_hosts(
 
             async def run(*words: str) -> tuple[int, str]:
                 # One of anyio's threads could be from an earlier test, outside the namespace.
-                return await asyncio.to_thread(type_in, *words)
+                return await asyncio.get_running_loop().run_in_executor(None, type_in, *words)
 
             _, text = await run("credential", "till-7", "--may", "sell,read", "--key", known)
             file.write_text(text)
