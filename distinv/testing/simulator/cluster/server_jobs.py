@@ -43,6 +43,8 @@ class BackgroundWork:
         try:
             result = job.run()
         except StorageError:
+            if job.fatal:
+                raise
             job.fail()
             return
         duration_us = server.random.randrange(10, 2_000)

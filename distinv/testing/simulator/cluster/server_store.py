@@ -60,7 +60,8 @@ class WatchedMachine(StateMachine):
         position = self.position
 
         def checkpoint() -> Position:
-            self.keep(copy())
+            if position.index > 0:  # An empty store has nothing to keep, and cannot be copied.
+                self.keep(copy())
             return position
 
         return checkpoint
