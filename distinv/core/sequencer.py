@@ -250,10 +250,6 @@ class Sequencer(ABC):
         """Return the addresses that the running servers have published in the shared log."""
         return ()
 
-    def replaced_servers(self) -> Sequence[NodeId]:
-        """Return the servers of a shared log whose addresses a newer server has taken."""
-        return ()
-
     def log_status(self) -> LogStatus | None:
         """Return the state of the service that keeps the log, if there is one."""
         return None

@@ -13,7 +13,6 @@ class Member(NamedTuple):
     sender: Sender
     read_index: int
     """Index that the server had read up to when it wrote its latest record."""
-    first_seen_us: int
     seen_us: int
     clock_offset_us: int
     """The peer's clock (its `latest_us`) minus our monotonic clock.
@@ -28,13 +27,10 @@ class Members:
     def __init__(self, timing: Timing, limits: Limits) -> None:
         self.silence_us = 3 * timing.beacon_us
         """Time without a record after which a server counts as unreachable."""
-        self._answer_us = 10 * timing.retry_us
-        """Time that a peer gets to answer a new process. It normally needs `retry_us`."""
         self._forget_us = self.silence_us + timing.evict_after_us
         self._members_max = max(1, limits.servers_max - 1)
         self._skew_us = timing.max_clock_skew_us
         self.own_addresses: tuple[Address, ...] = ()
-        self.first_own_record_us: int | None = None
         self._members: dict[int, Member] = {}
         """Members by node id, with the most recently seen last."""
 
@@ -48,11 +44,7 @@ class Members:
         if len(members) >= self._members_max:
             del members[next(iter(members))]  # This peer has been silent the longest.
         members[sender.node] = Member(
-            sender,
-            envelope.read_index,
-            first_seen_us=time_us if before is None else before.first_seen_us,
-            seen_us=time_us,
-            clock_offset_us=envelope.latest_us - now,
+            sender, envelope.read_index, time_us, envelope.latest_us - now
         )
         return before is None or before.sender != sender or not self.is_alive(before, time_us)
 
@@ -68,47 +60,10 @@ class Members:
         known = []
         for member in self._members.values():
             is_recent = time_us - member.seen_us < self._forget_us
-            has_lost_addresses = member.sender.addresses in taken
-            if self.is_alive(member, time_us) or (is_recent and not has_lost_addresses):
+            is_replaced = member.sender.addresses in taken
+            if self.is_alive(member, time_us) or (is_recent and not is_replaced):
                 known.append(member)
         return known
-
-    def replaced(self, time_us: int) -> list[Sender]:
-        """Return the peers that have written nothing since a running server took their addresses.
-
-        Equal addresses alone prove nothing, because containers on different hosts can share them.
-        But a running peer answers the first record of every process, so it first gets time to
-        answer both its successor and this server. A peer that has already run beside another with
-        its addresses is never returned.
-        """
-        if self.first_own_record_us is None:
-            return []
-        replaced = []
-        for member in self._members.values():
-            shared_us = self._shared_since_us(member, time_us)
-            if shared_us is None or shared_us <= member.seen_us:
-                continue
-            asked_us = max(shared_us, self.first_own_record_us)
-            if time_us - asked_us >= self._answer_us:
-                replaced.append(member.sender)
-        return replaced
-
-    def _shared_since_us(self, member: Member, time_us: int) -> int | None:
-        """Return the earliest arrival of another running server that has a peer's addresses.
-
-        Servers that fell silent before the peer arrived are left out.
-        """
-        addresses = member.sender.addresses
-        arrivals_us = []
-        for peer in self._members.values():
-            if peer is member or peer.sender.addresses != addresses:
-                continue
-            is_predecessor = peer.seen_us < member.first_seen_us
-            if self.is_alive(peer, time_us) and not is_predecessor:
-                arrivals_us.append(peer.first_seen_us)
-        if self.own_addresses == addresses and self.first_own_record_us is not None:
-            arrivals_us.append(self.first_own_record_us)
-        return min(arrivals_us, default=None)
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.

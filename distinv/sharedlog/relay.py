@@ -255,9 +255,6 @@ class Relay(Sequencer):
     def announced_addresses(self) -> list[Address]:
         return [address for peer in self.members.alive(self.time_us) for address in peer.addresses]
 
-    def replaced_servers(self) -> list[NodeId]:
-        return [NodeId(peer.node) for peer in self.members.replaced(self.time_us)]
-
     def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
         return LogStatus(self.settings.label, self.problem[:TEXT_CHARS_MAX], warnings)
@@ -688,8 +685,6 @@ class Relay(Sequencer):
         entry = records.entry_of(record, envelope, log.last, log.last_time_us, term)
         self._add(entry)
         if sender.boot == self._sender.boot:
-            if self.members.first_own_record_us is None:
-                self.members.first_own_record_us = entry.time_us
             self._check_clock(record, envelope)
             self._on_own_record(envelope, entry.index)
         else:

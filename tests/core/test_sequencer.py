@@ -77,7 +77,6 @@ def test_uninitialized_sequencer_knows_no_other_server(blank: Sequencer) -> None
     assert blank.other_voters() == ()
     assert not blank.announced(lambda server: None)
     assert not blank.announced_addresses()
-    assert not blank.replaced_servers()
     assert blank.name_of(NodeId(2)) == "0000000000000002"
     assert blank.time_us == 0
 

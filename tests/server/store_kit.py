@@ -196,7 +196,6 @@ class Rig:
             role=Follower.__new__(Follower),
             leader=2,
             voters=(1, 2, 3),
-            replaced_servers=list,
             bootstrap=None,
             owns_log=True,
             has_store=True,

@@ -50,14 +50,6 @@ def test_majority_leaves_out_only_abstainers_and_stopped_learners(
     assert survey([*followers(2), third], recent, has_voters=has_voters).majority() == majority
 
 
-@pytest.mark.parametrize(("reporting", "majority"), [((1, 2), 2), ((1, 2, 3), 3)])
-def test_majority_leaves_out_a_replaced_relay_only_if_silent(reporting, majority):
-    relays = {node: server(node, role="relay", votes=False) for node in (1, 2, 3)}
-    reports = {node: report() for node in reporting}
-    found = Survey(relays, reports, reports, has_voters=False, replaced=[3])
-    assert found.majority() == majority
-
-
 def test_intact_servers_have_recently_reported_a_store_that_is_neither_empty_nor_suspect():
     recent = {1: report(applied=1), 2: report(applied=0), 3: report(suspect=True)}
     assert survey(followers(4), recent, old={4: report()}).intact() == [1]

@@ -145,15 +145,31 @@ def test_restarted_server_keeps_a_received_snapshot_until_there_is_a_leader() ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [0, 2], ids=["the replacement", "another relay"])
-def test_wrong_relay_is_outvoted_right_after_a_replacement(number: int) -> None:
-    run = running(3, shared_log=True, misread=0.01)  # Read errors shorten the repair timers.
+def test_wrong_relay_is_outvoted_once_a_replaced_one_is_unreachable(number: int) -> None:
+    # Read errors shorten the repair timers.
+    run = running(3, shared_log=True, misread=0.01, think_us=400 * MS)
     replaced = run.servers[0]
     wrong = run.servers[number]
     replaced.lose_disk()
     run.start(replaced)
     wait(run, lambda: replaced.applied > 5)
     assert wrong.damage("diverge")
-    wait(run, lambda: bool(wrong.engine.repair.damage))
+    wait(run, lambda: wrong.engine.node.is_suspect)
+    silence_us = wrong.engine.node.members.silence_us
+    assert run.world.run_until(run.world.now + silence_us, lambda: bool(wrong.engine.repair.damage))
+
+
+@pytest.mark.slow
+def test_briefly_silent_relay_counts_although_a_newer_one_has_its_addresses() -> None:
+    """The observer cannot tell this from a slow container on another host."""
+    run = running(3, shared_log=True, misread=0.01, think_us=40 * MS)
+    silent, _, observer = run.servers
+    silent.lose_disk()
+    run.start(silent)
+    let_pass(run, 3_000 * MS)
+    survey = observer.engine.repair._take_survey(observer.engine.node.now)
+    assert len(survey.recent_reports) == 2
+    assert survey.majority() == 3
 
 
 @pytest.mark.slow

@@ -219,13 +219,7 @@ class Repair:
             last_reports[peer] = received.report
             if now - received.arrived_at < self._silence_us:
                 recent_reports[peer] = received.report
-        return Survey(
-            servers,
-            last_reports,
-            recent_reports,
-            has_voters=bool(self._node.voters),
-            replaced=self._node.replaced_servers(),
-        )
+        return Survey(servers, last_reports, recent_reports, has_voters=bool(self._node.voters))
 
     # --- judging the store --------------------------------------------------------------------
 

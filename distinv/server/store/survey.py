@@ -6,8 +6,6 @@ of these reports. A server of protocol 3 or earlier sends none.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from attrs import frozen
 
 from distinv.entry import NodeId
@@ -26,8 +24,6 @@ class Survey:
     """The last reports of the servers that are still reporting."""
     has_voters: bool
     """Whether the log has a voter set. A shared log has none, and all of its servers are equal."""
-    replaced: Sequence[NodeId] = ()
-    """The servers of a shared log whose addresses a newer server has taken."""
 
     def suspects(self) -> dict[NodeId, bool]:
         """Return the servers that last reported a bad store, and whether each has withdrawn."""
@@ -59,8 +55,6 @@ class Survey:
             # An abstaining server needs a snapshot first. A disputed store is not copied, so
             # waiting for that server would deadlock.
             return not report.abstains
-        if peer in self.replaced:
-            return False  # A shared log has no leader that would remove this server.
         server = self.servers[peer]
         if server.role != "unreachable":
             return True
