@@ -73,6 +73,20 @@ def own_gevent_hub() -> Iterator[None]:
         yield
     finally:
         hub.destroy(destroy_loop=True)
+        # `destroy` leaves the hub's greenlet suspended, and such a greenlet is never collected.
+        hub.throw()
+
+
+def use_blocking_resolver() -> None:
+    """Let name lookups block this native thread. gevent's default resolver would start another.
+
+    Any other resolver is kept, because the application may have given it its own name servers.
+    """
+    if not uses_gevent():
+        return
+    hub = import_module("gevent").get_hub()
+    if hub.resolver_class is import_module("gevent.resolver.thread").Resolver:
+        hub.resolver = import_module("gevent.resolver.blocking").Resolver()
 
 
 class Signal(Protocol):

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 import anyio
 
 from distinv._util.hosts import format_address, host_rank
-from distinv._util.threads import own_gevent_hub, start_native_thread
+from distinv._util.threads import own_gevent_hub, start_native_thread, use_blocking_resolver
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, ipv6_interfaces
@@ -111,6 +111,7 @@ async def _lookup(name: str) -> list[str]:
     def run() -> None:
         try:
             with own_gevent_hub():
+                use_blocking_resolver()
                 family = socket.AF_UNSPEC if ipv6_interfaces() else socket.AF_INET
                 entries = socket.getaddrinfo(name, None, family, socket.SOCK_DGRAM)
         except OSError as error:

@@ -199,3 +199,35 @@ print("stopped")
 def test_stop_under_gevent_does_not_wait_for_a_name_server():
     command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP]
     assert subprocess.check_output(command, text=True, timeout=120) == "stopped\n"
+
+
+_LOOK_UP_UNDER_GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+import gc, sys, gevent
+from contextlib import nullcontext
+from gevent.resolver.thread import Resolver
+from distinv.client.loop_thread import LoopThread
+from distinv.transport.resolve import _lookup
+
+pooled = []
+in_pool = Resolver.getaddrinfo
+Resolver.getaddrinfo = lambda *arguments: pooled.append(1) or in_pool(*arguments)
+if sys.argv[1] == "custom":
+    gevent.config.resolver = type("Custom", (Resolver,), {})
+
+loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
+loop.start()
+for _ in range(3):
+    assert "127.0.0.1" in loop.call(_lookup, "localhost")
+loop.stop()
+hubs = [each for each in gc.get_objects() if isinstance(each, gevent.hub.Hub)]
+print(len(pooled), "pooled,", sum(hub.gr_frame is not None for hub in hubs), "suspended")
+"""
+
+
+@pytest.mark.parametrize(("resolver", "pooled"), [("default", 0), ("custom", 3)])
+def test_lookups_under_gevent_leave_only_the_main_hub_and_keep_a_custom_resolver(resolver, pooled):
+    command = [sys.executable, "-c", _LOOK_UP_UNDER_GEVENT, resolver]
+    output = subprocess.check_output(command, text=True, timeout=120)
+    assert output == f"{pooled} pooled, 1 suspended\n"
