@@ -100,6 +100,7 @@ def test_only_the_plugins_package_imports_pluggy() -> None:
 def test_only_io_layers_import_async_libraries() -> None:
     edge = (
         "_util.eventloop",
+        "_util.own_thread",
         "_util.prompt_future",
         "runtime",
         "transport",

@@ -11,6 +11,7 @@ application first and patches its workers later.
 from __future__ import annotations
 
 import _thread
+import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -77,16 +78,24 @@ def own_gevent_hub() -> Iterator[None]:
         hub.throw()
 
 
-def use_blocking_resolver() -> None:
-    """Let name lookups block this native thread. gevent's default resolver would start another.
+def native_getaddrinfo() -> Callable[..., Any] | None:
+    """Return the system's `getaddrinfo`, which needs no gevent hub.
 
-    Any other resolver is kept, because the application may have given it its own name servers.
+    Return None if the application has given gevent another resolver, or has replaced gevent's
+    function, because it may use its own name servers.
     """
     if not uses_gevent():
-        return
-    hub = import_module("gevent").get_hub()
-    if hub.resolver_class is import_module("gevent.resolver.thread").Resolver:
-        hub.resolver = import_module("gevent.resolver.blocking").Resolver()
+        return socket.getaddrinfo
+    monkey = import_module("gevent.monkey")
+    original: Callable[..., Any] = monkey.get_original("socket", "getaddrinfo")
+    if socket.getaddrinfo is original:
+        return original
+    if socket.getaddrinfo is not import_module("gevent.socket").getaddrinfo:
+        return None
+    resolver = import_module("gevent").config.resolver
+    if resolver.__module__ in ("gevent.resolver.thread", "gevent.resolver.blocking"):
+        return original
+    return None
 
 
 class Signal(Protocol):

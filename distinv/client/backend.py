@@ -17,6 +17,7 @@ import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Future, require_running_clock
+from distinv._util.own_thread import run_in_own_thread
 from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
@@ -305,9 +306,9 @@ class ClientBackend(Backend):
     async def run_blocking(self, work: Callable[[], T]) -> T:
         if uses_gevent():
             # anyio shares its workers among threads, but gevent's queues work within one thread.
-            # A worker would usually be a greenlet, and block this loop anyway.
             await anyio.lowlevel.checkpoint()
-            return work()
+            with anyio.CancelScope(shield=True):  # The caller may close the files that work uses.
+                return await run_in_own_thread(work, "distinv worker")
         return await anyio.to_thread.run_sync(work)
 
     async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:

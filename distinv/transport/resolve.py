@@ -9,7 +9,8 @@ from ipaddress import ip_address
 import anyio
 
 from distinv._util.hosts import format_address, host_rank
-from distinv._util.threads import own_gevent_hub, start_native_thread, use_blocking_resolver
+from distinv._util.own_thread import run_in_own_thread
+from distinv._util.threads import native_getaddrinfo
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, ipv6_interfaces
@@ -103,35 +104,17 @@ async def _lookup(name: str) -> list[str]:
     The lookup runs in a daemon thread, so it delays neither cancellation nor program exit. It can
     take ten seconds or more to fail when no name server responds.
     """
-    results: list[list[str] | OSError] = []
-    here, there = socket.socketpair()
-    # Closing this descriptor wakes the task. Under gevent, a socket object belongs to one thread.
-    wake_up = there.detach()
+    # Under gevent, a client would wait for its hub's lookups when it closes, so they bypass the
+    # hub. A hub for each lookup is no alternative: it aborts the process if descriptors run out.
+    native = native_getaddrinfo()
+    getaddrinfo = native or socket.getaddrinfo
 
-    def run() -> None:
-        try:
-            with own_gevent_hub():
-                use_blocking_resolver()
-                family = socket.AF_UNSPEC if ipv6_interfaces() else socket.AF_INET
-                entries = socket.getaddrinfo(name, None, family, socket.SOCK_DGRAM)
-        except OSError as error:
-            results.append(error)
-        else:
-            results.append([from_sockaddr(entry[4])[0] for entry in entries])
-        finally:
-            socket.close(wake_up)
+    def look_up() -> list[str]:
+        family = socket.AF_UNSPEC if ipv6_interfaces() else socket.AF_INET
+        entries = getaddrinfo(name, None, family, socket.SOCK_DGRAM)
+        return [from_sockaddr(entry[4])[0] for entry in entries]
 
-    with here:
-        try:
-            start_native_thread(run, f"resolve {name}")
-        except RuntimeError:  # The system cannot create another thread.
-            socket.close(wake_up)
-            raise
-        await anyio.wait_readable(here)
-    (result,) = results
-    if isinstance(result, OSError):
-        raise result
-    return result
+    return await run_in_own_thread(look_up, f"resolve {name}", native=native is not None)
 
 
 def is_ip_address(host: str) -> bool:

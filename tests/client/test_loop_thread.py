@@ -204,7 +204,7 @@ def test_stop_under_gevent_does_not_wait_for_a_name_server():
 _LOOK_UP_UNDER_GEVENT = """
 from gevent import monkey
 monkey.patch_all()
-import gc, sys, gevent
+import gc, socket, sys, gevent
 from contextlib import nullcontext
 from gevent.resolver.thread import Resolver
 from distinv.client.loop_thread import LoopThread
@@ -215,6 +215,10 @@ in_pool = Resolver.getaddrinfo
 Resolver.getaddrinfo = lambda *arguments: pooled.append(1) or in_pool(*arguments)
 if sys.argv[1] == "custom":
     gevent.config.resolver = type("Custom", (Resolver,), {})
+if sys.argv[1] == "ares":
+    gevent.config.resolver = "ares"
+if sys.argv[1] == "wrapped":
+    socket.getaddrinfo = lambda *arguments: gevent.socket.getaddrinfo(*arguments)
 
 loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
 loop.start()
@@ -226,8 +230,66 @@ print(len(pooled), "pooled,", sum(hub.gr_frame is not None for hub in hubs), "su
 """
 
 
-@pytest.mark.parametrize(("resolver", "pooled"), [("default", 0), ("custom", 3)])
+@pytest.mark.parametrize(
+    ("resolver", "pooled"), [("default", 0), ("custom", 3), ("ares", 0), ("wrapped", 3)]
+)
 def test_lookups_under_gevent_leave_only_the_main_hub_and_keep_a_custom_resolver(resolver, pooled):
     command = [sys.executable, "-c", _LOOK_UP_UNDER_GEVENT, resolver]
-    output = subprocess.check_output(command, text=True, timeout=120)
+    output = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True, timeout=120)
     assert output == f"{pooled} pooled, 1 suspended\n"
+
+
+_LOOK_UP_WITH_FEW_DESCRIPTORS = """
+from gevent import monkey
+monkey.patch_all()
+import os, resource
+from contextlib import nullcontext, suppress
+from distinv.client.loop_thread import LoopThread
+from distinv.transport.resolve import _lookup
+
+loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
+loop.start()
+loop.call(_lookup, "localhost")
+resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+taken = []
+with suppress(OSError):
+    while True:
+        taken.append(os.dup(1))
+for _ in range(6):
+    os.close(taken.pop())
+    with suppress(OSError):
+        found = loop.call(_lookup, "localhost")
+loop.stop()
+print("127.0.0.1" in found)
+"""
+
+
+def test_lookup_under_gevent_does_not_abort_the_process_when_descriptors_run_out():
+    command = [sys.executable, "-c", _LOOK_UP_WITH_FEW_DESCRIPTORS]
+    assert subprocess.check_output(command, text=True, timeout=120) == "True\n"
+
+
+_FILE_WORK_UNDER_GEVENT = """
+import _thread
+other_call_ended = _thread.allocate_lock()
+other_call_ended.acquire()
+from gevent import monkey
+monkey.patch_all(thread=False)
+from contextlib import nullcontext
+from distinv.client.backend import ClientBackend
+from distinv.client.loop_thread import LoopThread
+
+def work():
+    loop.start_task_soon(other_call_ended.release)
+    return other_call_ended.acquire(timeout=30)
+
+loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
+loop.start()
+print(loop.call(ClientBackend.run_blocking, None, work))
+loop.stop()
+"""
+
+
+def test_run_blocking_lets_other_calls_run_if_gevent_leaves_threads_unpatched():
+    command = [sys.executable, "-c", _FILE_WORK_UNDER_GEVENT]
+    assert subprocess.check_output(command, text=True, timeout=120) == "True\n"

@@ -1,0 +1,51 @@
+"""Runs a blocking function in a thread of its own, where anyio's shared workers will not do."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+from contextvars import copy_context
+from threading import Thread
+from typing import TypeVar
+
+import anyio
+
+from distinv._util.threads import start_native_thread
+
+T = TypeVar("T")
+
+
+async def run_in_own_thread(work: Callable[[], T], name: str, *, native: bool = False) -> T:
+    """Call `work` in a new daemon thread, and return its result or raise its exception.
+
+    The thread delays neither cancellation nor program exit. If gevent has patched `threading`, it
+    is a greenlet of the caller's thread, unless `native` is set.
+    """
+    context = copy_context()
+    results: list[T] = []
+    errors: list[BaseException] = []
+    here, there = socket.socketpair()
+    # Closing this descriptor wakes the task. Under gevent, a socket object belongs to one thread.
+    wake_up = there.detach()
+
+    def run() -> None:
+        try:
+            results.append(context.run(work))
+        except BaseException as error:
+            errors.append(error)
+        finally:
+            socket.close(wake_up)
+
+    with here:
+        try:
+            if native:
+                start_native_thread(run, name)
+            else:
+                Thread(target=run, name=name, daemon=True).start()
+        except RuntimeError:  # The system cannot create another thread.
+            socket.close(wake_up)
+            raise
+        await anyio.wait_readable(here)
+    if errors:
+        raise errors.pop()
+    return results[0]
