@@ -9,8 +9,8 @@ must be deterministic: no clock, no I/O, and no randomness other than `ElectionC
 method raises an exception, the core logs it and does not call the election again for that event.
 
 An election may also have a method `describe_message(body, name_of) -> str`, which names one of its
-own messages for the debug log. `name_of` returns the name of a server id. The method must not
-change any state. If it is missing or fails, the log shows the bytes.
+own messages for the debug log and for diagrams. `name_of` returns the name of a server id. The
+method must not change any state. If it is missing or fails, the log shows the bytes.
 """
 
 from __future__ import annotations

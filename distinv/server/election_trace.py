@@ -106,7 +106,8 @@ class ElectionTrace:
         """Return a message in words, or "" if it is not part of an election."""
         match message:
             case ElectionMessage():
-                return self._describe_body(message.body)
+                election = self._node.running_election()
+                return describe_body(election, message.body, self._node.name_of)
             case NominateHint():
                 return "a nomination"
             case PreVote():
@@ -123,14 +124,14 @@ class ElectionTrace:
                 return f"a refusal of term {message.ballot.term}"
         return ""
 
-    def _describe_body(self, body: bytes) -> str:
-        """Return the plugin's description of its message, or else the bytes."""
-        election: Any = self._node.running_election()
-        description = None
-        with suppress(Exception):  # The method is optional, and a plugin can raise anything.
-            description = election.describe_message(body, self._node.name_of)
-        if not (isinstance(description, str) and description and description.isprintable()):
-            description = repr(body)
-        if len(description) > _DESCRIPTION_CHARS_MAX:
-            return description[:_DESCRIPTION_CHARS_MAX] + "..."
-        return description
+
+def describe_body(election: Any, body: bytes, name_of: Callable[[NodeId], str]) -> str:
+    """Return an election plugin's description of its message, or else the bytes."""
+    description = None
+    with suppress(Exception):  # The method is optional, and a plugin can raise anything.
+        description = election.describe_message(body, name_of)
+    if not (isinstance(description, str) and description and description.isprintable()):
+        description = repr(body)
+    if len(description) > _DESCRIPTION_CHARS_MAX:
+        return description[:_DESCRIPTION_CHARS_MAX] + "..."
+    return description

@@ -12,6 +12,7 @@ from small_plans import MS, calm_plan
 from support.sweeps import sweep
 
 from distinv.cli.main import main
+from distinv.election.bully import Bully
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults.kinds import Crash, Cut, Fault, Pause
 from distinv.testing.simulator.pictures import diagram
@@ -92,6 +93,15 @@ def test_diagram_uses_the_standard_names_of_election_messages(
     faults = (Crash(700 * MS, "leader", 300 * MS),)
     tips = " ".join(text_of(picture_of(record(plan_with(*faults, election=election))), "title"))
     assert words <= {*re.findall(r"[A-Z]{6,}", tips)}
+
+
+def test_diagram_asks_the_election_plugin_for_the_names_of_its_messages(
+    crash: Recording, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Bully, "describe_message", lambda *_: "<PING>")
+    assert any(": <PING>;" in tip for tip in text_of(picture_of(crash), "title"))
+    monkeypatch.delattr(Bully, "describe_message")
+    assert any(": bully;" in tip for tip in text_of(picture_of(crash), "title"))
 
 
 @pytest.mark.slow

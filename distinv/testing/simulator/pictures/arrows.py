@@ -12,9 +12,10 @@ from typing import Any, NamedTuple, TypeAlias
 
 from attrs import define, field
 
-from distinv.election import bully, ring
+from distinv.election import ring
 from distinv.entry import Ballot
 from distinv.errors import BadDatagram
+from distinv.server.election_trace import describe_body
 from distinv.testing.simulator.pictures.decoding import Decoder
 from distinv.testing.simulator.pictures.recording import Datagram, Recording
 from distinv.wire import messages
@@ -87,6 +88,7 @@ class _Chooser:
     def __init__(self, recording: Recording, heartbeats: set[int], every_entry: bool) -> None:
         self._names = recording.names
         self._owners = recording.owners
+        self._elections = recording.elections
         self._heartbeats = heartbeats
         self._every_entry = every_entry
         self._shown: set[tuple[str, str, Ballot, bool]] = set()
@@ -113,6 +115,8 @@ class _Chooser:
             return self._add_entries(arrow, message)
         if kind is AppendAck or kind is HeartbeatAck:
             return self._add_acknowledgement(arrow, message)
+        if kind is messages.ElectionMessage:
+            return self._add_election_message(arrow, message)
         if kind is Heartbeat and id(arrow.datagram) in self._heartbeats:
             arrow.add(HEARTBEAT, "last heartbeat")
             return True
@@ -123,6 +127,16 @@ class _Chooser:
         if label:
             arrow.add(words[0], label)
         return bool(label)
+
+    def _add_election_message(self, arrow: Arrow, message: messages.ElectionMessage) -> bool:
+        if _is_ring_acknowledgement(message):
+            return False
+        election = self._elections.get(message.label)
+        label = message.label
+        if hasattr(election, "describe_message"):
+            label = describe_body(election, message.body, self._name_of)
+        arrow.add(ELECTION, label)
+        return True
 
     def _add_entries(self, arrow: Arrow, append: Append) -> bool:
         datagram, entries = arrow.datagram, append.entries
@@ -187,30 +201,11 @@ def _range_of(entries: Sequence[Any]) -> str:
     return f"entry {first}" if first == last else f"entries {first} to {last}"
 
 
-def _election_words(message: messages.ElectionMessage, name_of: Callable[[int], str]) -> str:
-    """Return an election message's label, or "" for a plain acknowledgement.
-
-    The built-in elections use the message names from their original papers.
-    """
+def _is_ring_acknowledgement(message: messages.ElectionMessage) -> bool:
     try:
-        if message.label == "bully":
-            return _BULLY[type(bully.decode_untrusted(message.body))]
-        if message.label == "ring":
-            passed = ring.decode_untrusted(message.body)
-            if isinstance(passed, ring.Ack):
-                return ""
-            what = "ELECTION" if isinstance(passed, ring.Token) else "ELECTED"
-            return f"{what} {name_of(passed.candidate)}"
+        return message.label == "ring" and isinstance(ring.decode_untrusted(message.body), ring.Ack)
     except BadDatagram:
-        pass
-    return message.label
-
-
-_BULLY: dict[type, str] = {
-    bully.ElectionCall: "ELECTION",
-    bully.Answer: "ANSWER",
-    bully.Coordinator: "COORDINATOR",
-}
+        return False
 
 
 def _fixed(label: str) -> Callable[[Any, Any], str]:
@@ -218,7 +213,6 @@ def _fixed(label: str) -> Callable[[Any, Any], str]:
 
 
 _WORDS: dict[type, tuple[str, Callable[[Any, Callable[[int], str]], str]]] = {
-    messages.ElectionMessage: (ELECTION, _election_words),
     messages.NominateHint: (ELECTION, _fixed("nominate")),
     messages.PreVote: (VOTE, _fixed("pre-vote?")),
     messages.PreVoteReply: (VOTE, lambda reply, _: "yes" if reply.granted else "no"),

@@ -84,6 +84,8 @@ class Recording:
         """Server names by host, in the order of the server numbers."""
         self.owners: dict[int, str] = {}
         """Maps each server id to its host. A host gets a new id whenever it loses its disk."""
+        self.elections: dict[str, object] = {}
+        """An instance of each election plugin that has run, by name, to describe its messages."""
         self.ended_us = 0
         self._in_flight: dict[tuple[int, str], Datagram] = {}
         """The datagrams in flight, keyed by `id(data)` and target.
@@ -131,6 +133,8 @@ class Recording:
                 self.changes.append(Change(now, server.host, state))
             if server.engine is not None:
                 self.owners[server.node_id] = server.host
+                adapter = server.engine.consensus.election_adapter
+                self.elections[adapter.label] = adapter.election
                 commit = server.engine.consensus.commit
                 if commit > self._commit:
                     self._commit = commit
