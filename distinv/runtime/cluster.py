@@ -255,11 +255,12 @@ class Cluster:
             return
         self._stopping = True
         await driver.sign_off()
-        if (
-            self.is_leader
-            and self._engine.node.other_voters()
-            and await self._transfer_leadership(None)
-        ):
+        node = self._engine.node
+        has_successor = False
+        if self.is_leader and node.other_voters():
+            await self._transfer_leadership(None)
+            has_successor = node.leader not in (None, node.self_id)
+        if has_successor:
             self._observer_group.log("transferred leadership; stopping")
         else:
             self._observer_group.log("stopping")

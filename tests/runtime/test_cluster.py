@@ -408,6 +408,21 @@ async def test_leader_transfers_leadership_when_its_task_is_cancelled(
     assert "node-2: transferred leadership; stopping" in messages
 
 
+async def test_last_server_does_not_log_a_transfer_of_leadership(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    config = with_timing(quick(), transfer_us=5_000_000)  # The leader steps down sooner.
+    shop = FileCluster(tmp_path, config=config)
+    async with running(*[shop.server(number) for number in range(3)]) as servers:
+        leader = leader_of(servers)
+        for follower in list(followers_of(servers)):
+            await follower.stop()
+        with caplog.at_level(logging.INFO, "distinv"):
+            await leader.stop()
+    assert "stepping down" in caplog.text
+    assert f"{leader.server_name}: stopping" in caplog.messages
+
+
 @both_loops
 async def test_journal_uses_the_configured_segment_size(tmp_path: Path) -> None:
     for size in (64 << 10, 16 << 10):  # The size may change between two runs.
