@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import _socket
 import socket
 from collections.abc import Callable
+from contextlib import closing, suppress
 from contextvars import copy_context
 from threading import Thread
 from typing import TypeVar
@@ -25,8 +27,8 @@ async def run_in_own_thread(work: Callable[[], T], name: str, *, native: bool = 
     results: list[T] = []
     errors: list[BaseException] = []
     here, there = socket.socketpair()
-    # Closing this descriptor wakes the task. Under gevent, a socket object belongs to one thread.
-    wake_up = there.detach()
+    # Under gevent, a socket object belongs to one thread, so the worker gets a plain one.
+    wake_up = _socket.socket(fileno=there.detach())
 
     def run() -> None:
         try:
@@ -34,7 +36,9 @@ async def run_in_own_thread(work: Callable[[], T], name: str, *, native: bool = 
         except BaseException as error:
             errors.append(error)
         finally:
-            socket.close(wake_up)
+            # Closing alone would not wake the task while a forked child has a copy of the socket.
+            with closing(wake_up), suppress(OSError):
+                wake_up.shutdown(socket.SHUT_WR)
 
     with here:
         try:
@@ -43,7 +47,7 @@ async def run_in_own_thread(work: Callable[[], T], name: str, *, native: bool = 
             else:
                 Thread(target=run, name=name, daemon=True).start()
         except RuntimeError:  # The system cannot create another thread.
-            socket.close(wake_up)
+            wake_up.close()
             raise
         await anyio.wait_readable(here)
     if errors:
