@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import Any
 from unittest.mock import Mock
 
@@ -367,6 +368,22 @@ def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     client._on_completion(Completion(client._final[0], None, OutcomeUnknown()))
     assert client.issued == issued + 1
     wake.assert_called()
+
+
+@pytest.mark.parametrize(("other_switch", "repeats"), [(None, False), (0.4, False), (0.6, True)])
+def test_final_switch_is_repeated_only_if_others_took_over_half_of_its_time(
+    other_switch: float | None, repeats: bool
+) -> None:
+    run = running(1)
+    (client,) = run.clients
+    switches = run.world.history.switches
+    client.switch_finally(Random(0))
+    if other_switch is not None:
+        switches.succeeded_at = run.world.now - round((1 - other_switch) * client._deadline_us)
+    client._on_completion(Completion(client._final[0], None, OutcomeUnknown()))
+    assert len(switches.calls) == (2 if repeats else 1)
+    assert client.final_done != repeats
+    assert bool(client.problems) != repeats
 
 
 def test_outdated_client_may_time_out_during_an_election() -> None:

@@ -64,6 +64,8 @@ class Switches:
         self._lacking_votes: bool | None = None
         """Whether that server is in the last committed voter set, or None if there is no set."""
         self.calls: list[SwitchCall] = []
+        self.succeeded_at: int | None = None
+        """The virtual time at which a client last learned that its switch had succeeded."""
         self.committed: list[tuple[int, PluginSwitch]] = []
         """Each committed switch, with the index of its entry."""
         self._choices: list[tuple[str, str]] = [("", "")]

@@ -19,6 +19,7 @@ from distinv.errors import (
     NoLeader,
     NoQuorum,
     OutcomeUnknown,
+    Overloaded,
     PermissionDenied,
     StoreDamaged,
     TimedOut,
@@ -482,15 +483,30 @@ class SimClient(Process):
         result = "done" if error is None else f"{type(error).__name__}: {error}"
         self.world.note(self.who, f"{describe(call.switch)}: {result}")
         self.world.history.switches.on_ended(call, error, revoked=self.denied)
+        if error is None:
+            self.world.history.switches.succeeded_at = self.world.now
         if isinstance(error, PermissionDenied) and self.denied:
             self._restart_with_new_credential()
         elif not isinstance(error, InvalidRequest | Unavailable | OutcomeUnknown | None):
             raise SafetyViolation(f"{self.who}: {error!r}")
         if completion.call in self._final:
             self._final.remove(completion.call)
-            self.final_done = not self._final
             if not (error is None or call.rejected or self._is_excused(error)):
-                self.problems.append(f"{self.who}: the final switch failed: {error!r}")
+                if self._waited_for_other_switches(error):
+                    self._final.append(self._switch(call.switch)[0])
+                else:
+                    self.problems.append(f"{self.who}: the final switch failed: {error!r}")
+            self.final_done = not self._final
+
+    def _waited_for_other_switches(self, error: Exception) -> bool:
+        """Return whether a switch timed out because earlier ones took over half of its time.
+
+        A leader handles one switch at a time, and each takes seconds on very slow disks.
+        """
+        at = self.world.history.switches.succeeded_at
+        if at is None or not isinstance(error, OutcomeUnknown | Overloaded):
+            return False
+        return self.world.now - at < self._deadline_us // 2
 
     @property
     def _was_held_up(self) -> bool:
