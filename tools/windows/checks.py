@@ -11,6 +11,7 @@ import venv
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
+import anyio
 import pytest
 from attrs import evolve
 
@@ -112,7 +113,11 @@ async def test_journal_rolls_over_and_a_new_server_installs_a_snapshot():
     ):
         await second.ready()
         for _ in range(150):
-            await client.receive({"MUG": 1})
+            receipt = await client.receive({"MUG": 1})
+            # A learner that lags writes several entries at once, and may not fill its segment.
+            with anyio.fail_after(60):
+                while second.status().seq < receipt.seq:
+                    await anyio.sleep(0.01)
         assert main(["backup", "--data", "first", "backup.db"]) == 0
     assert max(Path("second/journal").glob("*.segment")).stem > "0000000001"
     assert main(["verify", "second"]) == 0
