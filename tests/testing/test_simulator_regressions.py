@@ -11,6 +11,8 @@ import pytest
 from attrs import evolve
 
 from distinv.client.open_calls import Completion
+from distinv.core.events import ProtocolReported
+from distinv.entry import NodeId
 from distinv.errors import NoQuorum, OutcomeUnknown, StoreDamaged, TimedOut
 from distinv.sharedlog import snapshots
 from distinv.sharedlog.relay import Relay
@@ -24,6 +26,7 @@ from distinv.testing.simulator.faults.shared_log import lose_records
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Scenario, Schedule, Script
 from distinv.testing.simulator.simulation import Simulation, simulate
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 CALM = {
     "born": True,
@@ -345,6 +348,23 @@ def test_result_page_fits_in_the_send_queue_when_limits_are_small() -> None:
     """Otherwise the response to a watch that has fallen far behind could not be sent."""
     limits = calm(1, tight=True).world.config.limits
     assert limits.page_bytes < limits.link_queue_bytes
+
+
+@pytest.mark.slow
+def test_version_is_unknown_while_a_vanished_learner_is_expected() -> None:
+    """A new leader waits for a learner of which it had only a beacon, but not forever."""
+    idle_us = 2_000 * MS
+    run = running(3, idle_us=idle_us)
+    history = run.world.history
+    wait(run, lambda: history.acquainted() is not None)
+    beacon = ProtocolReported(NodeId(9), NEWEST_PROTOCOL, "server-9", proved=False)
+    server = run.servers[1]
+    server.engine.consensus.step(beacon, server.now)
+    assert history.acquainted() is None
+    let_pass(run, idle_us - 100 * MS)
+    assert history.acquainted() is None
+    let_pass(run, 500 * MS)
+    assert history.acquainted() is not None
 
 
 def test_wiped_server_gets_both_keys_during_a_key_rotation() -> None:

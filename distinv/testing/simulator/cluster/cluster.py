@@ -20,6 +20,7 @@ from distinv.entry import (
 )
 from distinv.inventory.apply.machine import StateMachine
 from distinv.multicast.api import MulticastFactory
+from distinv.server.engine import Engine
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.clients import SimClient
 from distinv.testing.simulator.cluster.fault_budget import FaultBudget
@@ -77,7 +78,8 @@ class SimCluster:
         """Identify the running server processes, as the `History.acquainted` callback.
 
         Return None if some running server lacks a beacon from, or a handshake with, a cluster
-        member. A beacon alone does not prove the member's protocol version.
+        member. A beacon alone does not prove the member's protocol version. A learner that has lost
+        its disk stays a member under its old id for a while.
         """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
@@ -89,7 +91,21 @@ class SimCluster:
             for member in sorted(members - {engine.self_id}):
                 if name_of(member) is None or not engine.endpoint.protocol_of(member):
                     return None
+            if self._awaits_unknown_learner(engine, members):
+                return None
         return [(server.boot, server.engine is None) for server in servers]
+
+    def _awaits_unknown_learner(self, engine: Engine, present: set[NodeId]) -> bool:
+        """Return whether a server, as a new leader, would wait for an id of unknown version."""
+        if self.plan.shared_log:
+            return False
+        node, timing = engine.consensus, self.world.timing
+        # A leader notices the end of the wait at its next heartbeat.
+        heard_since = node.now - timing.link_idle_us - timing.heartbeat_us
+        return any(
+            server not in present and reported.protocol == 0 and reported.at >= heard_since
+            for server, reported in node.protocols.heard.items()
+        )
 
     def _prepare(self) -> None:
         """Bootstrap the voters' disks if the plan requires it. Other servers stay uninitialized."""
