@@ -15,9 +15,12 @@ import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from importlib import import_module
 from typing import Any, Protocol
+
+_QUICK_LOOKUP_S = 0.1
+_SLOW_LOOKUP_S = 60.0
 
 
 def uses_gevent() -> bool:
@@ -60,11 +63,14 @@ def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread 
 
 
 @contextmanager
-def own_gevent_hub() -> Iterator[None]:
+def own_gevent_hub(after_report: ExitStack) -> Iterator[None]:
     """Under gevent, give this native thread a hub for the duration of the block.
 
     Such a thread cannot be joined, so it must report its end only after the block. Python can crash
     if it exits while a hub is being destroyed.
+
+    Destroying a hub waits for the tasks in its thread pool, and a name lookup can take ten seconds.
+    A hub that stays busy is left to `after_report`, which the thread closes after its report.
     """
     if not uses_gevent():
         yield
@@ -73,9 +79,25 @@ def own_gevent_hub() -> Iterator[None]:
     try:
         yield
     finally:
-        hub.destroy(destroy_loop=True)
-        # `destroy` leaves the hub's greenlet suspended, and such a greenlet is never collected.
-        hub.throw()
+        if _becomes_idle(hub, _QUICK_LOOKUP_S):
+            _destroy_hub(hub)
+        else:
+            after_report.callback(_destroy_hub, hub)
+
+
+def _becomes_idle(hub: Any, timeout_s: float) -> bool:
+    """Wait for the tasks in the hub's thread pool, and return whether they have finished."""
+    if len(hub.threadpool) > 0:
+        hub.join(timeout_s)
+    return len(hub.threadpool) == 0
+
+
+def _destroy_hub(hub: Any) -> None:
+    # `destroy` would poll a busy pool, and a thread that wakes while Python exits can crash it.
+    _becomes_idle(hub, _SLOW_LOOKUP_S)
+    hub.destroy(destroy_loop=True)
+    # `destroy` leaves the hub's greenlet suspended, and such a greenlet is never collected.
+    hub.throw()
 
 
 def native_getaddrinfo() -> Callable[..., Any] | None:

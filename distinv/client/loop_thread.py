@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, ExitStack, suppress
 from contextvars import copy_context
 from functools import partial
 from importlib import import_module
@@ -200,17 +200,18 @@ class LoopThread:
     def _run(self) -> None:
         self._ident = native_ident()
         options = self._loop_options()
-        try:
-            with own_gevent_hub():
-                anyio.run(self._serve, backend=self._backend, backend_options=options)
-        except BaseException as error:
-            # Callers should see the original error, not the task groups' wrappers.
-            while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
-                error = error.exceptions[0]
-            self._end(error)
-        else:
-            name = type(self._resource).__name__
-            self._end(ConfigError(f"this {name} is closed; create a new one"))
+        with ExitStack() as after_report:
+            try:
+                with own_gevent_hub(after_report):
+                    anyio.run(self._serve, backend=self._backend, backend_options=options)
+            except BaseException as error:
+                # Callers should see the original error, not the task groups' wrappers.
+                while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+                    error = error.exceptions[0]
+                self._end(error)
+            else:
+                name = type(self._resource).__name__
+                self._end(ConfigError(f"this {name} is closed; create a new one"))
 
     def _loop_options(self) -> dict[str, Any]:
         """Return anyio's options, which choose the kind of asyncio loop."""

@@ -104,8 +104,8 @@ async def _lookup(name: str) -> list[str]:
     The lookup runs in a daemon thread, so it delays neither cancellation nor program exit. It can
     take ten seconds or more to fail when no name server responds.
     """
-    # Under gevent, a client would wait for its hub's lookups when it closes, so they bypass the
-    # hub. A hub for each lookup is no alternative: it aborts the process if descriptors run out.
+    # Under gevent, lookups bypass the client's hub if they can, so that it ends with the client.
+    # A hub for each lookup is no alternative: it aborts the process if descriptors run out.
     native = native_getaddrinfo()
     getaddrinfo = native or socket.getaddrinfo
 

@@ -169,17 +169,19 @@ def test_gevent_hub_is_destroyed_before_the_end_is_reported():
 
 _STOP_DURING_A_LOOKUP = """
 import _socket, _thread
-never = _thread.allocate_lock()
-never.acquire()
+answered = _thread.allocate_lock()
+answered.acquire()
 from gevent import monkey
 monkey.patch_all()
-import anyio
+import anyio, gevent, socket, sys
 from contextlib import nullcontext
 from distinv.client.loop_thread import LoopThread
 from distinv.transport.resolve import _lookup
 
 asked = []
-_socket.getaddrinfo = lambda name, *_: (asked.append(name), never.acquire())
+_socket.getaddrinfo = lambda name, *_: (asked.append(name), answered.acquire(), [])[-1]
+if sys.argv[1] == "wrapped":
+    socket.getaddrinfo = lambda *arguments: gevent.socket.getaddrinfo(*arguments)
 
 async def abandon_lookup():
     async with anyio.create_task_group() as group:
@@ -190,15 +192,21 @@ async def abandon_lookup():
 
 loop = LoopThread(nullcontext(), "asyncio", on_end=lambda: None)
 loop.start()
+hub = loop.call(gevent.get_hub)
 loop.call(abandon_lookup)
 loop.stop()
 print("stopped")
+answered.release()
+while not hub.dead:
+    gevent.sleep(0.01)
+print("destroyed")
 """
 
 
-def test_stop_under_gevent_does_not_wait_for_a_name_server():
-    command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP]
-    assert subprocess.check_output(command, text=True, timeout=120) == "stopped\n"
+@pytest.mark.parametrize("resolver", ["default", "wrapped"])
+def test_stop_under_gevent_does_not_wait_for_a_name_server(resolver):
+    command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP, resolver]
+    assert subprocess.check_output(command, text=True, timeout=120) == "stopped\ndestroyed\n"
 
 
 _LOOK_UP_UNDER_GEVENT = """
