@@ -96,7 +96,10 @@ class SimCluster:
         return [(server.boot, server.engine is None) for server in servers]
 
     def _awaits_unknown_learner(self, engine: Engine, present: set[NodeId]) -> bool:
-        """Return whether a server, as a new leader, would wait for an id of unknown version."""
+        """Return whether a server would wait for an id of unknown version if it were elected now.
+
+        This applies to followers too, because the leader may change during a call.
+        """
         if self.plan.shared_log:
             return False
         node, timing = engine.consensus, self.world.timing
