@@ -59,6 +59,8 @@ TIGHT = {
     "ledger_block_rows": 3,
     "index_step_rows": 1,
 }
+TIGHT_CHUNK_BYTES = 1_000
+"""As in production, a whole window of snapshot chunks must fit into a link's queue."""
 FAST_TIMING = {
     "discovery_window_us": 100_000,
     "autopilot_us": 40_000,
@@ -227,6 +229,8 @@ class PlanSettings(ABC):
         timing = evolve(timing, link_idle_us=self.idle_us, beacon_us=beacon_us)
         if self.tight:
             limits = evolve(limits, **TIGHT)
+        if self.tight and not self.shared_log:
+            limits = evolve(limits, snapshot_chunk_bytes=TIGHT_CHUNK_BYTES)
         if self.archiving:
             limits = evolve(limits, keys_kept_us=self.duration_us // 8 + 1)
         return evolve(base, timing=timing, limits=limits)
