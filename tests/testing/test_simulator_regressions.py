@@ -399,7 +399,9 @@ def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     wake.assert_called()
 
 
-@pytest.mark.parametrize(("other_switch", "repeats"), [(None, False), (0.4, False), (0.6, True)])
+@pytest.mark.parametrize(
+    ("other_switch", "repeats"), [(None, False), (-0.1, False), (0.4, False), (0.6, True)]
+)
 def test_final_switch_is_repeated_only_if_others_took_over_half_of_its_time(
     other_switch: float | None, repeats: bool
 ) -> None:
@@ -408,7 +410,7 @@ def test_final_switch_is_repeated_only_if_others_took_over_half_of_its_time(
     switches = run.world.history.switches
     client.switch_finally(Random(0))
     if other_switch is not None:
-        switches.succeeded_at = run.world.now - round((1 - other_switch) * client._deadline_us)
+        switches.succeeded_at = run.world.now + round(other_switch * client._deadline_us)
     client._on_completion(Completion(client._final[0], None, OutcomeUnknown()))
     assert len(switches.calls) == (2 if repeats else 1)
     assert client.final_done != repeats

@@ -94,6 +94,7 @@ class SimClient(Process):
         self._resend: list[WorkloadCommand] = []
         """Recent commands with idempotency keys, which the client resends after a restart."""
         self._final: list[int] = []
+        self._final_switch_at = 0
         self.session: ClientSession | None = None
         self.key: bytes | None = None
         """The cluster key. The client uses it either directly or through a derived credential."""
@@ -277,8 +278,12 @@ class SimClient(Process):
         names = random.choice(ELECTIONS), random.choice(MULTICASTS)
         chosen = self.world.history.switches.chosen_at(len(self.world.history.hashes))
         if random.random() < 0.5 or not any(chosen):
-            self._final.append(self._switch(PluginSwitch(*names))[0])
-            self.final_done = False
+            self._request_final_switch(PluginSwitch(*names))
+
+    def _request_final_switch(self, switch: PluginSwitch) -> None:
+        self._final.append(self._switch(switch)[0])
+        self._final_switch_at = self.world.now
+        self.final_done = False
 
     def _switch(self, switch: PluginSwitch) -> tuple[int, SwitchCall]:
         assert self.session is not None
@@ -493,7 +498,7 @@ class SimClient(Process):
             self._final.remove(completion.call)
             if not (error is None or call.rejected or self._is_excused(error)):
                 if self._waited_for_other_switches(error):
-                    self._final.append(self._switch(call.switch)[0])
+                    self._request_final_switch(call.switch)
                 else:
                     self.problems.append(f"{self.who}: the final switch failed: {error!r}")
             self.final_done = not self._final
@@ -506,7 +511,7 @@ class SimClient(Process):
         at = self.world.history.switches.succeeded_at
         if at is None or not isinstance(error, OutcomeUnknown | Overloaded):
             return False
-        return self.world.now - at < self._deadline_us // 2
+        return at - self._final_switch_at > self._deadline_us // 2
 
     @property
     def _was_held_up(self) -> bool:
