@@ -79,22 +79,23 @@ def own_gevent_hub(after_report: ExitStack) -> Iterator[None]:
     try:
         yield
     finally:
-        if _becomes_idle(hub, _QUICK_LOOKUP_S):
-            _destroy_hub(hub)
+        if len(hub.threadpool) > 0:
+            hub.join(_QUICK_LOOKUP_S)
+        if len(hub.threadpool) > 0:
+            after_report.callback(_destroy_busy_hub, hub)
         else:
-            after_report.callback(_destroy_hub, hub)
+            _destroy_hub(hub)
 
 
-def _becomes_idle(hub: Any, timeout_s: float) -> bool:
-    """Wait for the tasks in the hub's thread pool, and return whether they have finished."""
-    if len(hub.threadpool) > 0:
-        hub.join(timeout_s)
-    return len(hub.threadpool) == 0
+def _destroy_busy_hub(hub: Any) -> None:
+    hub.resolver.close()  # A resolver's own timers would keep the hub busy.
+    del hub.resolver
+    # `destroy` would poll the pool, and a thread that wakes while Python exits can crash it.
+    hub.join(_SLOW_LOOKUP_S)
+    _destroy_hub(hub)
 
 
 def _destroy_hub(hub: Any) -> None:
-    # `destroy` would poll a busy pool, and a thread that wakes while Python exits can crash it.
-    _becomes_idle(hub, _SLOW_LOOKUP_S)
     hub.destroy(destroy_loop=True)
     # `destroy` leaves the hub's greenlet suspended, and such a greenlet is never collected.
     hub.throw()

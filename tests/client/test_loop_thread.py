@@ -173,7 +173,7 @@ answered = _thread.allocate_lock()
 answered.acquire()
 from gevent import monkey
 monkey.patch_all()
-import anyio, gevent, socket, sys
+import anyio, distinv._util.threads, gevent, socket, sys
 from contextlib import nullcontext
 from distinv.client.loop_thread import LoopThread
 from distinv.transport.resolve import _lookup
@@ -182,6 +182,16 @@ asked = []
 _socket.getaddrinfo = lambda name, *_: (asked.append(name), answered.acquire(), [])[-1]
 if sys.argv[1] == "wrapped":
     socket.getaddrinfo = lambda *arguments: gevent.socket.getaddrinfo(*arguments)
+if sys.argv[1] == "custom":
+    from gevent.resolver.thread import Resolver
+
+    class WithTimer(Resolver):
+        def __init__(self, hub):
+            super().__init__(hub)
+            self.close = gevent.spawn(gevent.sleep, 3_600).kill
+
+    gevent.config.resolver = WithTimer
+    distinv._util.threads._SLOW_LOOKUP_S = 3_600
 
 async def abandon_lookup():
     async with anyio.create_task_group() as group:
@@ -203,7 +213,7 @@ print("destroyed")
 """
 
 
-@pytest.mark.parametrize("resolver", ["default", "wrapped"])
+@pytest.mark.parametrize("resolver", ["default", "wrapped", "custom"])
 def test_stop_under_gevent_does_not_wait_for_a_name_server(resolver):
     command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP, resolver]
     assert subprocess.check_output(command, text=True, timeout=120) == "stopped\ndestroyed\n"
