@@ -60,7 +60,10 @@ TIGHT = {
     "index_step_rows": 1,
 }
 TIGHT_CHUNK_BYTES = 1_000
-"""As in production, a whole window of snapshot chunks must fit into a link's queue."""
+"""As in production, a whole window of snapshot chunks must fit into a link's queue.
+
+This does not apply to a shared log, whose snapshots do not travel over links.
+"""
 FAST_TIMING = {
     "discovery_window_us": 100_000,
     "autopilot_us": 40_000,
