@@ -20,7 +20,9 @@ from importlib import import_module
 from typing import Any, Protocol
 
 _QUICK_LOOKUP_S = 0.1
+"""Time that a thread waits for a name lookup before it reports its end."""
 _SLOW_LOOKUP_S = 60.0
+"""Time that it waits afterwards, in case a stray timer keeps its hub from becoming idle."""
 
 
 def uses_gevent() -> bool:
