@@ -149,7 +149,7 @@ def _start_observer(name: str, factory: ObserverFactory, context: ObserverContex
         observer: Observer = checked("observer", name, factory)(context)
     except PluginError:
         raise
-    except DistinvError as error:
+    except (DistinvError, SystemExit) as error:  # Some plugins exit if a setting is missing.
         raise PluginError(f"the observer {name} failed to start: {error!r}") from error
     return observer
 

@@ -24,6 +24,7 @@ from distinv import (
     hookimpl,
     new_key,
 )
+from distinv.runtime.observers import ObserverGroup
 
 pytestmark = pytest.mark.anyio
 
@@ -231,3 +232,11 @@ class FailingObserver:
 def test_error_names_the_observer_that_failed_to_start(tmp_path: Path) -> None:
     with pytest.raises(PluginError, match="the observer watcher failed to start: KeyError"):
         on_loopback(tmp_path, plugins=[FailingObserver()])
+
+
+def test_optional_observer_that_exits_is_skipped() -> None:
+    def needs_key(_context: object) -> Any:
+        raise SystemExit("set API_KEY")
+
+    group = ObserverGroup([("watcher", needs_key)], "shop", "server-1", optional=["watcher"])
+    assert group.failures == ["the observer watcher failed to start: SystemExit('set API_KEY')"]
