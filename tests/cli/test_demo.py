@@ -75,14 +75,15 @@ def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) ->
                 assert "Metal lantern" in browser.get(url).text
                 assert browser.get(url, headers={"Host": "shop.example"}).is_client_error
             status = shlex.split(printed(r"  (.* distinv status .*)"))
-            print("s", file=demo.stdin, flush=True)
+            print("s\n", file=demo.stdin, flush=True)  # The kill directly follows the switch.
             assert printed(r"switched to the (\S+)|the switch") == "ring"
-            assert re.search(r"\bring\b", subprocess.check_output(status, text=True))
-            print(file=demo.stdin, flush=True)
             killed = printed(r"killed (\S+)")
             assert printed(r"the (\S+) election|there is no leader") == "ring"
             assert printed(r" +[\d.]+ ms  \S+ (sends)|\S+ has taken over")
+            assert printed(r".*the '(\w+)' election nominates|\S+ has taken over") == "ring"
             assert killed != printed(r"(\S+) has taken over|there is no leader")
+            printed(r"(\S+) restarted with pid")
+            assert re.search(r"\bring\b", subprocess.check_output(status, text=True))
             demo.send_signal(signal.SIGINT)
             assert "Traceback" not in demo.communicate(timeout=60)[0]
         finally:

@@ -159,10 +159,21 @@ async def _switch_election(servers: ServerProcesses) -> None:
     try:
         election = "ring" if await _election_in_use(servers) == "bully" else "bully"
         await servers.watcher.switch(election=election, timeout=5)
+        await _wait_for_followers(servers, election)
     except DistinvError as error:
         say(f"the switch was not confirmed: {error}")
         return
     say(f"switched to the {election} election")
+
+
+async def _wait_for_followers(servers: ServerProcesses, election: str) -> None:
+    """Followers switch just after the leader. If it died first, they would use the old election."""
+    with anyio.move_on_after(5):
+        while True:
+            replies = await servers.watcher.status(digest=False, timeout=5)
+            if all(reply.election == election for reply in replies):
+                return
+            await anyio.sleep(_POLL_S)
 
 
 async def _election_in_use(servers: ServerProcesses) -> str:
