@@ -21,7 +21,7 @@ from distinv._util.own_thread import run_in_own_thread
 from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
-from distinv.api.backend import Backend
+from distinv.api.backend import Backend, ServerProtocols
 from distinv.api.calls import Call
 from distinv.api.count_sheets import resolve_parts
 from distinv.api.locations import needs_fallback, without_ensure
@@ -51,6 +51,7 @@ from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.model import Receipt
 from distinv.wire.endpoint import Endpoint
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], int, Future[Completion], Attempt | None, int]
@@ -263,6 +264,16 @@ class ClientBackend(Backend):
             await driver.call(lambda now: session.end_session(undecided, now, deadline))
             found = await self._query_until(prepared, deadline)
         return found
+
+    def server_protocols(self) -> ServerProtocols:
+        session = self.opened().session
+        assert self.endpoint is not None
+        protocol_of = self.endpoint.protocol_of  # This returns 0 before a handshake.
+        protocols = [protocol_of(server.node) for server in session.servers]
+        oldest = min(filter(None, protocols), default=NEWEST_PROTOCOL)
+        if session.current_server is None:
+            return ServerProtocols(oldest, oldest)
+        return ServerProtocols(protocol_of(session.current_server) or oldest, oldest)
 
     def cluster_id(self) -> int:
         """Return the id of the connected cluster, or 0 if it is not known yet."""

@@ -29,7 +29,7 @@ from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
 from distinv.api.arguments import Timeout, rows_of, text
-from distinv.api.backend import Backend, Export, backend_of
+from distinv.api.backend import Backend, Export, ServerProtocols, backend_of
 from distinv.api.calls import Call
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.api.query_builders import PreparedQuery, ReadOptions
@@ -427,6 +427,13 @@ class PartitionedBackend(Backend):
             await self.layout.check(requests, numbers)
             raise
         await self.layout.check(requests, numbers)
+
+    def server_protocols(self) -> ServerProtocols:
+        partitions = [client.server_protocols() for client in self._clients]
+        return ServerProtocols(
+            current=min(protocols.current for protocols in partitions),
+            oldest=min(protocols.oldest for protocols in partitions),
+        )
 
     def cluster_of(self, sku: str) -> Backend:
         return self._clients[routing.partition_number(sku, len(self._clients)) - 1]

@@ -23,7 +23,7 @@ from attrs import frozen
 from distinv._util.deprecation import renamed_members
 from distinv._util.forks import process_key
 from distinv.api.arguments import Timeout
-from distinv.api.backend import Backend, backend_of
+from distinv.api.backend import Backend, ServerProtocols, backend_of
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
@@ -197,6 +197,12 @@ class ThreadBackend(Backend, Generic[Client]):
         if (direct := self.connection().direct) is not None:
             return await direct.query(prepared)
         return self.call(lambda client: backend_of(client).query(prepared))
+
+    def server_protocols(self) -> ServerProtocols:
+        async def in_loop(client: Client) -> ServerProtocols:
+            return backend_of(client).server_protocols()
+
+        return self.call(in_loop)
 
     async def next_history(self, watch: Watch) -> History:
         return self.call(lambda client: backend_of(client).next_history(watch))

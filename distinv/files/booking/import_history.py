@@ -6,52 +6,34 @@ of an undo, so an undo can be repeated or resumed at any time and from any machi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
-from itertools import pairwise
 
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv._util.progress import report
-from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.errors import Unavailable
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.names import Kind
+from distinv.api.history.reading import (
+    archived_to,
+    command_pages,
+    latest_seq,
+)
 from distinv.files.booking.import_run import ItemChange, Movement, PointChange, Reset, Run
 from distinv.files.booking.lookalikes import Outline, origin_of
-from distinv.files.booking.marks import SPLIT, BatchId, PastCommand, undone_key
-from distinv.inventory.protocol.history import (
-    SALE_KINDS,
-    Counted,
-    Effect,
-    Kind,
-    PartlyReversed,
-    Reversed,
+from distinv.files.booking.marks import (
+    SPLIT,
+    BatchId,
+    batch_of,
+    import_undone_by,
+    undone_key,
 )
-from distinv.inventory.protocol.outcomes import (
-    CountRow,
-    CountState,
-    ItemRow,
-    ThresholdRow,
-)
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.protocol.outcomes import CountRow, CountState, ItemRow
 from distinv.inventory.protocol.rules import LIMITS
 
 _RECENT_IDS = 5
-_BEGINNING = (0, 0)
-"""The position before the first row of the history. A position starts with a seq."""
-
-
-def with_restoring(effects: Sequence[Effect]) -> Iterator[tuple[Effect, bool]]:
-    """Yield each effect, and whether it undoes a reversal and makes the original reversible again.
-
-    The history has no flag for that. It shows in the next `REVERSE` effect, which then has no
-    lines and only states the original's new totals.
-    """
-    reversals = [index for index, effect in enumerate(effects) if effect.kind == Kind.REVERSE]
-    restoring = {index for index, following in pairwise(reversals) if not effects[following].lines}
-    for index, effect in enumerate(effects):
-        yield effect, index in restoring
 
 
 class ImportHistory:
@@ -63,7 +45,8 @@ class ImportHistory:
         """The import's commands up to the seq `after` are left out."""
         self.import_id = import_id
         self._after = after
-        self._position = _BEGINNING
+        self._read_to = 0
+        """Seq up to which the history has been read."""
         self._time_us = 0
         """Time of the command that is being read."""
         self.archived_to = 0
@@ -90,47 +73,40 @@ class ImportHistory:
 
     async def catch_up(self, backend: Backend) -> None:
         """Read the history up to its current end."""
-        # Ask for the end first, because a server delays a query that has no new rows.
-        end = (await backend.query(query_builders.history(None, 1))).end
-        is_first = self._position == _BEGINNING
-        while self._position < end:
+        last_seq = await latest_seq(backend)
+        is_first = not self._read_to
+        if is_first and last_seq:
+            self.archived_to = await archived_to(backend)
+            self._read_to = self.archived_to
+        async for page in command_pages(backend, self._read_to, last_seq):
             if is_first:
-                report(Message("searching the history"), self._position[0], end[0])
-            page = await backend.query(query_builders.history(self._position, LIMITS.page_rows))
-            if page.archived_to and self._position == _BEGINNING:
-                # The beginning has been archived, so start with what remains.
-                self.archived_to = page.archived_to
-                self._position = (page.archived_to, 0)
-                continue
-            if page.archived_to or page.end <= self._position:
-                raise Unavailable(Message("the history changed while it was being read; try again"))
-            await backend.run_blocking(partial(self._read, page.rows))
-            self._position = page.end
+                report(Message("searching the history"), self._read_to, last_seq)
+            await backend.run_blocking(partial(self._read, page))
+        self._read_to = max(self._read_to, last_seq)
 
-    def _read(self, rows: Iterable[HistoryRow]) -> None:
+    def _read(self, commands: Iterable[PastCommand]) -> None:
         """Read a page of the history. This is one call so that it can run in a worker thread."""
-        for row in rows:
-            if not row.number:  # The other rows hold expiries.
-                self._read_command(row)
+        for command in commands:
+            self._read_command(command)
+            self._read_to = command.seq
 
-    def _read_command(self, row: HistoryRow) -> None:
+    def _read_command(self, command: PastCommand) -> None:
         """Record a command as a part of the import, or as something that may affect its undo."""
-        command = PastCommand.of(row)
-        self._time_us = row.time_us
-        batch = command.batch()
+        self._time_us = command.time_us
+        batch = batch_of(command)
         if batch and batch.import_id == self.import_id:
-            is_foreign = self._only_shares_key(row, batch, command)
-            if is_foreign or self._only_quotes_id(row, command):
+            is_foreign = self._only_shares_key(batch, command)
+            if is_foreign or self._only_quotes_id(command):
                 batch = None
-        if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
-            self._read_batch(row, batch, command)
+        if batch is not None and batch.import_id == self.import_id and command.seq > self._after:
+            self._read_batch(batch, command)
         else:
-            self._read_other(row.seq, batch, command)
+            self._read_other(command.seq, batch, command)
         # This comes last, because the steps above compare with the catalog before the command.
         for effect in command.effects:
             self._update_catalog(effect)
 
-    def _only_shares_key(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> bool:
+    def _only_shares_key(self, batch: BatchId, command: PastCommand) -> bool:
         """Return whether another program sent a command with a key such as `ID:7`.
 
         The judgment can be wrong, so the run keeps the seq for the report of the undo.
@@ -142,18 +118,18 @@ class ImportHistory:
             return run.numbers_sales is False
         if run.last_batch is None or batch.number in run.batches:  # A repeat begins another run.
             return False
-        outline = self._outline_of(row, batch, command)
+        outline = self._outline_of(batch, command)
         if outline is None:
             return False
         origin = origin_of(outline, run.last_batch)
         if origin == "other" and outline.number != 1:  # A second file with this id starts at 1.
-            run.foreign_seqs.append(row.seq)
+            run.foreign_seqs.append(command.seq)
             return True
         if origin != "import":
-            run.doubtful_seqs.append(row.seq)
+            run.doubtful_seqs.append(command.seq)
         return False
 
-    def _outline_of(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> Outline | None:
+    def _outline_of(self, batch: BatchId, command: PastCommand) -> Outline | None:
         """Outline a command for comparison, or return None if it would mislead.
 
         A no-op or a part of a split batch does not resemble the other batches, and a batch without
@@ -161,12 +137,12 @@ class ImportHistory:
         """
         if not command.key or batch.number.endswith(("a", "b")):
             return None
-        first, *further = command.operations()
+        first, *further = command.operations
         if batch.is_marked and first.about.reason == SPLIT:
             return None
         if first.item and not further and is_same(first.item, self.items.get(first.item.sku)):
             return None
-        return Outline.of(row, batch, command)
+        return Outline.of(batch, command)
 
     def _drop_earlier_lookalikes(self, first_batch: Outline) -> None:
         """Forget the commands with similar keys that another program sent before the import."""
@@ -179,7 +155,7 @@ class ImportHistory:
                 if origin_of(command, first_batch) != "import":
                     self.run.doubtful_seqs.append(command.seq)
 
-    def _only_quotes_id(self, row: HistoryRow, command: PastCommand) -> bool:
+    def _only_quotes_id(self, command: PastCommand) -> bool:
         """Return whether a command without a key has the import's note, but is not its batch.
 
         Only a `set` import sends batches without keys. It runs once, in one client, and names each
@@ -188,7 +164,7 @@ class ImportHistory:
         run = self.run
         if command.key or not run.batches:
             return False
-        if run.has_keys or row.actor != run.actor:
+        if run.has_keys or command.actor != run.actor:
             return True
         levels = {(line.sku, line.location) for effect in command.effects for line in effect.lines}
         repeats_level = any(level in run.resets for level in levels)
@@ -201,24 +177,25 @@ class ImportHistory:
         run = self.run
         if batch is not None and batch.is_marked:
             self.recent_ids = dict.fromkeys([batch.import_id, *self.recent_ids][:_RECENT_IDS])
-        undone_import = command.undone_import()
+        undone_import = import_undone_by(command)
         if undone_import == self.import_id:
             self._read_undo(seq, command.effects)
         elif undone_import:
             run.undone_imports.add(undone_import)
         if run.movements:
-            for effect, restores in with_restoring(command.effects):
+            for effect, restores in command.effects_with_restoring():
                 self._read_later(seq, batch, effect, restores)
-        if seq in run.reversals and any(effect.kind in SALE_KINDS for effect in command.effects):
+        if seq in run.reversals and any(effect.is_sale for effect in command.effects):
             run.exchanges.add(seq)
 
-    def _update_catalog(self, effect: Effect) -> None:
+    def _update_catalog(self, effect: PastEffect) -> None:
         """Track the items and reorder points, and notice when a moved item changes its unit.
 
         The import's quantities are in the earlier unit, so an undo must not take them back.
         """
-        if isinstance(effect.subject, ThresholdRow):
-            self.points[effect.subject.sku] = effect.subject.reorder_point
+        if effect.reorder_point is not None:
+            sku, point = effect.reorder_point
+            self.points[sku] = point
         if effect.item is None:
             return
         sku = effect.item.sku
@@ -230,19 +207,19 @@ class ImportHistory:
         if sku in self.run.units and self.run.units[sku] != self.unit_of(sku):
             self.run.other_units.add(sku)
 
-    def _read_batch(self, row: HistoryRow, batch: BatchId, command: PastCommand) -> None:
+    def _read_batch(self, batch: BatchId, command: PastCommand) -> None:
         """Add one of the import's own commands to its run."""
-        if self._begins_another_run(row, batch):
+        if self._begins_another_run(batch, command):
             self.run = Run()
             self.earlier_runs += 1
-        outline = self._outline_of(row, batch, command)
+        outline = self._outline_of(batch, command)
         if outline and outline.number <= 1 and not self.run.has_keys:
             self._drop_earlier_lookalikes(outline)
         self._drop_foreign_sales(batch, command)
         run = self.run
         run.batches.add(batch.number)
-        run.time_us = row.time_us
-        run.actor = row.actor
+        run.time_us = command.time_us
+        run.actor = command.actor
         # Other programs use keys such as `order:1234` too, but an import counts from the start.
         if batch.is_marked or self._after or batch.number in ("0", "1"):
             run.is_certain = True
@@ -253,21 +230,20 @@ class ImportHistory:
             run.last_batch = outline
         if outline and not run.has_keys and not _is_numbered_sale(batch, command):
             run.unproven.append(outline)
-        self._add_changes(row, command)
+        self._add_changes(command)
 
-    def _add_changes(self, row: HistoryRow, command: PastCommand) -> None:
+    def _add_changes(self, command: PastCommand) -> None:
         """Remember the stock, items and stocktake that a batch changed, for an undo to restore."""
         run = self.run
         for effect in command.effects:
-            subject = effect.subject
-            if isinstance(subject, Reversed | PartlyReversed) and subject.seq in run.movements:
+            if effect.reverses in run.movements:
                 # The import has returned a part of its own sale, so less remains to be undone.
-                self._read_reversal(row.seq, effect, subject, restores=False)
+                self._read_reversal(command.seq, effect, restores=False)
                 continue
-            self._add_movement(row.seq, row.seq, effect)
+            self._add_movement(command.seq, command.seq, effect)
             self._add_catalog_change(effect)
-            if isinstance(subject, CountRow):
-                run.stocktake = subject.id
+            if effect.is_operation and effect.stocktake is not None:
+                run.stocktake = effect.stocktake.id
 
     def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
         """Forget a run of unmarked, numbered sales once the real import moves stock.
@@ -282,7 +258,7 @@ class ImportHistory:
             self.run = Run()
         self.run.numbers_sales = is_numbered_sale
 
-    def _begins_another_run(self, row: HistoryRow, batch: BatchId) -> bool:
+    def _begins_another_run(self, batch: BatchId, command: PastCommand) -> bool:
         """Return whether the id was applied again, because the keys of its run had expired.
 
         A job may use one id every month, and an undo must take back only the latest file.
@@ -291,20 +267,20 @@ class ImportHistory:
             return False
         if batch.number and batch.number in self.run.batches:
             return True
-        return row.time_us - self.run.time_us >= LIMITS.keys_kept_us
+        return command.time_us - self.run.time_us >= LIMITS.keys_kept_us
 
-    def _add_catalog_change(self, effect: Effect) -> None:
+    def _add_catalog_change(self, effect: PastEffect) -> None:
         """Remember an imported item or reorder point, with the state that an undo restores."""
         run = self.run
         if effect.item is not None:
             sku = effect.item.sku
             before = run.items[sku].before if sku in run.items else self.items.get(sku)
             run.items[sku] = ItemChange(before, effect.item)
-        if effect.kind == Kind.SET_THRESHOLDS and isinstance(effect.subject, ThresholdRow):
-            sku = effect.subject.sku
-            run.points[sku] = PointChange(self.points.get(sku), effect.subject.reorder_point)
+        if effect.reorder_point is not None:
+            sku, point = effect.reorder_point
+            run.points[sku] = PointChange(self.points.get(sku), point)
 
-    def _add_movement(self, seq: int, booked_seq: int, effect: Effect) -> None:
+    def _add_movement(self, seq: int, booked_seq: int, effect: PastEffect) -> None:
         """Add an effect's changes of stock to what an undo must reverse, and watch their levels."""
         if not effect.lines:
             return
@@ -323,13 +299,13 @@ class ImportHistory:
             # `ALREADY_COUNTED` offsets a late movement, whose units can still be reversed.
             if effect.kind != Kind.ALREADY_COUNTED:
                 movement.booked[level] += line.delta
-                if effect.recounts and not line.delta:
+                if effect.has_reversible_counts and not line.delta:
                     movement.booked[level] += 1  # Even a count without a variance is reversible.
                 movement.times_us[level] = max(time_us, movement.times_us.get(level, 0))
             run.resets.setdefault(level, [])
             run.units.setdefault(line.sku, self.unit_of(line.sku))
 
-    def _read_undo(self, seq: int, effects: Sequence[Effect]) -> None:
+    def _read_undo(self, seq: int, effects: Sequence[PastEffect]) -> None:
         """Record what the undo has taken back, so that a repeated undo reports it once."""
         run = self.run
         self.last_undo = seq
@@ -341,26 +317,28 @@ class ImportHistory:
             # An unchanged item is only the no-op that marks the import as undone.
             if item is not None and not is_same(item, self.items.get(item.sku)):
                 run.reverted.add(item.sku)
-            if isinstance(effect.subject, ThresholdRow):
-                run.reverted.add(effect.subject.sku)
+            if effect.reorder_point is not None:
+                sku, _ = effect.reorder_point
+                run.reverted.add(sku)
 
-    def _read_later(self, seq: int, batch: BatchId | None, effect: Effect, restores: bool) -> None:
+    def _read_later(
+        self, seq: int, batch: BatchId | None, effect: PastEffect, restores: bool
+    ) -> None:
         """Record an effect that resets a level or reverses a command, and so limits an undo."""
-        subject = effect.subject
         if effect.kind == Kind.SET_ON_HAND:
             import_id = None if batch is None else batch.import_id
-            time_us = subject.time_us if isinstance(subject, Counted) else None
+            time_us = effect.counted_us
             reset = Reset(
                 seq, seq, is_count=time_us is not None, time_us=time_us, import_id=import_id
             )
             for line in effect.lines:
                 self.run.add_reset((line.sku, line.location), reset)
-        elif isinstance(subject, CountRow):
-            self._read_stocktake(seq, effect, subject)
-        elif isinstance(subject, Reversed | PartlyReversed):
-            self._read_reversal(seq, effect, subject, restores)
+        elif effect.is_operation and effect.stocktake is not None:
+            self._read_stocktake(seq, effect, effect.stocktake)
+        elif effect.reverses:
+            self._read_reversal(seq, effect, restores)
 
-    def _read_stocktake(self, seq: int, effect: Effect, count: CountRow) -> None:
+    def _read_stocktake(self, seq: int, effect: PastEffect, count: CountRow) -> None:
         """Remember the lines of a stocktake, and turn them into resets once it is applied.
 
         An open stocktake is no obstacle to an undo, as a reversal corrects what its lines expect.
@@ -385,32 +363,30 @@ class ImportHistory:
         if count.state != CountState.OPEN:
             del run.recorded[count.id]
 
-    def _read_reversal(
-        self, seq: int, effect: Effect, target: Reversed | PartlyReversed, restores: bool
-    ) -> None:
+    def _read_reversal(self, seq: int, effect: PastEffect, restores: bool) -> None:
         """Record the reversal of a reset, of one of the import's movements, or of its reversal.
 
-        For `restores`, see `with_restoring`.
+        For `restores`, see `PastCommand.effects_with_restoring`.
         """
         run = self.run
         for line in effect.lines:
             if resets := run.resets.get((line.sku, line.location)):
-                resets[:] = [reset for reset in resets if reset.seq != target.seq]
+                resets[:] = [reset for reset in resets if reset.seq != effect.reverses]
         # A return of the goods that left in an exchange does not concern the import.
-        is_replacement = target.seq in run.exchanges and all(
+        is_replacement = effect.reverses in run.exchanges and all(
             line.delta >= 0 for line in effect.lines
         )
-        if target.seq in run.reversals and not restores and not is_replacement:
+        if effect.reverses in run.reversals and not restores and not is_replacement:
             # Before protocol 4, the batch stayed reversed, so this command takes its place.
-            self._add_movement(seq, target.seq, effect)
-        elif target.seq in run.movements:
+            self._add_movement(seq, effect.reverses, effect)
+        elif effect.reverses in run.movements:
             run.reversals.add(seq)
-            movement = run.movements[target.seq]
+            movement = run.movements[effect.reverses]
             # The history states totals, which fall when a reversal is reversed.
-            if isinstance(target, Reversed):
-                movement.done = dict.fromkeys(movement.moved, LIMITS.level_max)
-            else:
-                movement.done = {(sku, location): units for sku, location, units in target.lines}
+            totals = effect.reversed_so_far
+            if totals is None:
+                totals = dict.fromkeys(movement.moved, LIMITS.level_max)
+            movement.done = totals
 
     def unit_of(self, sku: str) -> tuple[str, int] | None:
         """Return an item's unit and scale at this point of the history, if they are known."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
+from distinv.api.history.commands import PastCommand
 from distinv.config import SECOND
-from distinv.files.booking.marks import BatchId, PastCommand, note_of_import
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.files.booking.marks import BatchId, note_of_import
 
 _FULL_ROWS = 100
 """A batch of this size may have been full, since long notes and skipped lines leave fewer rows."""
@@ -38,13 +38,13 @@ class Outline(NamedTuple):
     has_own_notes: bool
 
     @classmethod
-    def of(cls, row: HistoryRow, batch: BatchId, command: PastCommand) -> Outline:
-        operations = command.operations()
+    def of(cls, batch: BatchId, command: PastCommand) -> Outline:
+        operations = command.operations
         mark = note_of_import(batch.import_id)
         return cls(
-            row.seq,
-            row.time_us,
-            row.actor,
+            command.seq,
+            command.time_us,
+            command.actor,
             number=int(batch.number or 0),
             kinds=frozenset(effect.kind for effect in operations),
             lines=sum(len(effect.lines) or 1 for effect in operations),

@@ -25,10 +25,11 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import Effect, KeyUse, Kind
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.api.history import commands
+from distinv.api.history.commands import PastEffect
+from distinv.api.history.names import Kind
+from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.inventory.protocol.rules import LIMITS
 
 _SHARE_KEY = "distinv:share:"
@@ -48,7 +49,6 @@ _CANCELLED = "order cancelled"
 _SEPARATOR = "; import "
 _ESCAPED_SEPARATOR = ";\\ import "
 """Stands for `_SEPARATOR` within an id, which is the user's text too."""
-_OPERATIONS = frozenset(operation.kind for operation in OPERATION_SINCE)
 _IMPORTED = frozenset(
     [
         Kind.PUT_ITEM,
@@ -162,67 +162,47 @@ class BatchId(NamedTuple):
     """Whether a note names the import. Rows can replace that note with their own."""
 
 
-class PastCommand(NamedTuple):
-    """A command in the history, which an import or an undo may have sent."""
-
-    effects: Sequence[Effect]
-    """The effects of its operations, and any further changes of stock."""
-    key: str
-    """The idempotency key, or ""."""
-
-    @classmethod
-    def of(cls, row: HistoryRow) -> PastCommand:
-        """Decode a row of the history, which records the use of a key as the last effect."""
-        effects = effects_of(row)
-        key = ""
-        if effects and isinstance(effects[-1].subject, KeyUse):
-            key = effects[-1].subject.key
-        work = [effect for effect in effects if effect.kind in _OPERATIONS or effect.lines]
-        return cls(work, key)
-
-    def operations(self) -> list[Effect]:
-        """Return the effects that the sender asked for. The servers' own have no note to read."""
-        return [effect for effect in self.effects if effect.kind in _OPERATIONS]
-
-    def undone_import(self) -> str:
-        """Return the id of the import that the command undoes, or "" if no undo has sent it."""
-        if not self.key.startswith(_UNDO_KEY) or not self.effects:
-            return ""
-        return self.effects[0].about.reference.removeprefix(_UNDO_REFERENCE)
-
-    def batch(self) -> BatchId | None:
-        """Return the command's place in an import, or None if no import can have sent it."""
-        operations = self.operations()
-        if not operations:
-            return None
-        if self.key.startswith(ORDER_KEY):
-            return BatchId(_read_mark(operations[0].about.note).import_id, "", is_marked=True)
-        # Every operation of a batch has a note: the import's, or that of its row.
-        if not all(effect.about.note for effect in operations):
-            return None
-        if not self.key:
-            return _unkeyed_batch(operations)
-        found = _BATCH_KEY.fullmatch(self.key)
-        if found is None:
-            return None
-        note = note_of_import(found["import_id"])
-        is_marked = any(effect.about.note == note for effect in operations)
-        if not is_marked and not _has_form_of_batch(operations):
-            return None  # Other programs use keys such as `order:17` too.
-        return BatchId(found["import_id"], found["number"], is_marked)
-
-    def sender(self) -> Sender:
-        """Reduce the command to the little that is needed to read its ledger entries."""
-        batch = self.batch()
-        return Sender(
-            import_id="" if batch is None else intern(batch.import_id),
-            # A share's key hides the command's own, so there the form of the note must do.
-            writes_marks=self.key.startswith((ORDER_KEY, _SHARE_KEY)),
-            undone_import=self.undone_import(),
-        )
+def import_undone_by(command: commands.PastCommand) -> str:
+    """Return the id of the import that the command undoes, or "" if no undo has sent it."""
+    if not command.key.startswith(_UNDO_KEY) or not command.operations:
+        return ""
+    return command.operations[0].about.reference.removeprefix(_UNDO_REFERENCE)
 
 
-def _has_form_of_batch(operations: Sequence[Effect]) -> bool:
+def batch_of(command: commands.PastCommand) -> BatchId | None:
+    """Return the command's place in an import, or None if no import can have sent it."""
+    operations = command.operations
+    if not operations:
+        return None
+    if command.key.startswith(ORDER_KEY):
+        return BatchId(_read_mark(operations[0].about.note).import_id, "", is_marked=True)
+    # Every operation of a batch has a note: the import's, or that of its row.
+    if not all(effect.about.note for effect in operations):
+        return None
+    if not command.key:
+        return _unkeyed_batch(operations)
+    found = _BATCH_KEY.fullmatch(command.key)
+    if found is None:
+        return None
+    note = note_of_import(found["import_id"])
+    is_marked = any(effect.about.note == note for effect in operations)
+    if not is_marked and not _has_form_of_batch(operations):
+        return None  # Other programs use keys such as `order:17` too.
+    return BatchId(found["import_id"], found["number"], is_marked)
+
+
+def sender_of(command: commands.PastCommand) -> Sender:
+    """Reduce the command to the little that is needed to read its ledger entries."""
+    batch = batch_of(command)
+    return Sender(
+        import_id="" if batch is None else intern(batch.import_id),
+        # A share's key hides the command's own, so there the form of the note must do.
+        writes_marks=command.key.startswith((ORDER_KEY, _SHARE_KEY)),
+        undone_import=import_undone_by(command),
+    )
+
+
+def _has_form_of_batch(operations: Sequence[PastEffect]) -> bool:
     """Return whether an import could have sent these operations as one numbered batch.
 
     This keeps an undo away from a transfer, for example, whose key happens to be `ID:2`.
@@ -235,7 +215,7 @@ def _has_form_of_batch(operations: Sequence[Effect]) -> bool:
     return kinds == {Kind.SHIP} and len(references) == 1
 
 
-def _unkeyed_batch(operations: Sequence[Effect]) -> BatchId | None:
+def _unkeyed_batch(operations: Sequence[PastEffect]) -> BatchId | None:
     """Recognize a `set` import without keys, by the random id in its notes."""
     if any(effect.kind != Kind.SET_ON_HAND for effect in operations):
         return None
@@ -273,3 +253,18 @@ class Sender:
     def is_undoing(self, about: Metadata) -> bool:
         """Return whether an effect is an undo's own, and not one that the servers have added."""
         return bool(self.undone_import) and about.reference == undo_reference(self.undone_import)
+
+
+class PastCommand(NamedTuple):
+    """A raw row for `export.cancellations`, until that uses `sender_of`."""
+
+    effects: tuple[PastEffect, ...]
+    key: str
+
+    @classmethod
+    def of(cls, row: HistoryRow) -> PastCommand:
+        (command,) = commands.commands_in(History(0, 0, 0, (0, 0), (row,)), row.seq)
+        return cls(command.effects, command.key)
+
+    def sender(self) -> Sender:
+        return sender_of(commands.PastCommand(0, 0, "", self.effects))

@@ -9,12 +9,18 @@ from __future__ import annotations
 from collections import Counter
 from functools import partial
 
-from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.errors import Unavailable
-from distinv.files.booking.marks import PastCommand, Sender, undo_reference
-from distinv.inventory.protocol.queries import History
+from distinv.api.history.reading import (
+    commands_after,
+    history_changed,
+    read_command,
+)
+from distinv.files.booking.marks import (
+    Sender,
+    sender_of,
+    undo_reference,
+)
 from distinv.model import LedgerEntry
 
 _BLOCK_COMMANDS = 100
@@ -41,9 +47,10 @@ class Senders:
         if command not in self._known:
             await self._read_block_if_busy(cluster, entry.seq)
         if command not in self._known:
-            self._remember(cluster, await cluster.query(query_builders.command_at(entry.seq)))
-        if command not in self._known:
-            raise Unavailable(Message("the history changed while it was being read; try again"))
+            found = await read_command(cluster, entry.seq)
+            if found is None:
+                raise history_changed()
+            self._known[command] = sender_of(found)
         return self._known[command]
 
     async def _read_block_if_busy(self, cluster: Backend, seq: int) -> None:
@@ -59,14 +66,8 @@ class Senders:
         follows_busy_block = (cluster, number - 1) in self._blocks_read
         if follows_busy_block or self._misses[block] == _MISSES_BEFORE_BLOCK:
             self._blocks_read.add(block)
-            query = query_builders.history((number * _BLOCK_COMMANDS, 0), _BLOCK_COMMANDS)
-            self._remember(cluster, await cluster.query(query))
-
-    def _remember(self, cluster: Backend, history: History) -> None:
-        """Cache the sender of every command in a response, so that its neighbors need no query."""
-        for row in history.rows:
-            if not row.number:  # The other rows hold expiries.
-                self._known[cluster, row.seq] = PastCommand.of(row).sender()
+            for command in await commands_after(cluster, number * _BLOCK_COMMANDS, _BLOCK_COMMANDS):
+                self._known[cluster, command.seq] = sender_of(command)
 
     async def has_undo(self, import_id: str) -> bool:
         """Return whether an undo of this import, and not just its reference, is in the ledger."""

@@ -19,13 +19,17 @@ from typing import Any, NamedTuple
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.names import SALE_ENTRY_KINDS
+from distinv.api.history.reading import (
+    read_command,
+)
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.files.booking.import_history import with_restoring
 from distinv.files.booking.marks import (
     ORDER_KEY,
-    PastCommand,
     Sender,
     looks_marked,
+    sender_of,
     undo_reference,
 )
 from distinv.files.booking.senders import Senders
@@ -34,14 +38,6 @@ from distinv.files.orders.balance import Balance, Coverage
 from distinv.files.orders.move import Move
 from distinv.files.orders.reversals import Chains, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import (
-    KIND_NAMES,
-    SALE_KINDS,
-    PartlyReversed,
-    Reversed,
-)
-from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import LedgerEntry, Page, Reservation
 
@@ -54,7 +50,6 @@ _FORMS_MAX = 3
 _PARCELS_US = 90 * 86_400 * 10**6
 """The longest time that is expected between two parcels of an order without a reservation."""
 _OPEN = ("waiting", "held", "committed")
-_SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 
 
 def order_key(reference: str, state: Iterable[object] = ()) -> str:
@@ -135,7 +130,7 @@ class OrderLedger:
         forms: Counter[_NumberForm] = Counter()
         for entry in await self._backend.query(latest):
             number = _NUMBER.fullmatch(entry.reference or "")
-            if number and entry.kind in _SALES:
+            if number and entry.kind in SALE_ENTRY_KINDS:
                 width = len(number["digits"]) if number["digits"].startswith("0") else 0
                 forms[_NumberForm(number["prefix"], width, number["suffix"])] += 1
         return [form for form, _ in forms.most_common(_FORMS_MAX)]
@@ -230,7 +225,7 @@ class OrderLedger:
             reference = entry.reference or ""
             if entry.kind == "reverse" and not self._backend.is_partitioned:
                 await self._add_reversals(reference, entry.seq)
-            elif entry.kind in _SALES or await self._takes_goods_back(entry):
+            elif entry.kind in SALE_ENTRY_KINDS or await self._takes_goods_back(entry):
                 await self._add_line(reference, entry)
             elif entry.kind == "adjust":
                 await self._add_cancellation(reference, entry)
@@ -281,7 +276,7 @@ class OrderLedger:
         if not movements or not _continues_sale(entry, movements[-1]):
             sender = await self._sender_of(entry)
             about = _metadata_of(entry)
-            is_sale = entry.kind in _SALES
+            is_sale = entry.kind in SALE_ENTRY_KINDS
             movement = _movement(entry.seq, time_us_of(entry.at), about, sender, is_sale=is_sale)
             # An import fulfills only the internal reservations of a sale across partitions.
             movement.is_parcel = entry.kind == "fulfill" and not movement.import_id
@@ -296,11 +291,11 @@ class OrderLedger:
             return chains.commands.get(seq, [])
         movements: list[Movement] = []
         chains.commands[seq] = movements
-        history = await self._backend.query(query_builders.command_at(seq))
-        for row in history.rows:
-            sender = PastCommand.of(row).sender()
+        command = await read_command(self._backend, seq)
+        if command is not None:
+            sender = sender_of(command)
             self._imports.add(sender.import_id)
-            movements += _sales_and_reversals(row, sender)
+            movements += _sales_and_reversals(command, sender)
         for movement in movements:
             if movement.target:
                 chains.reversals.setdefault(movement.target, []).append(movement)
@@ -441,28 +436,28 @@ def _metadata_of(entry: LedgerEntry) -> Metadata:
 
 def _continues_sale(entry: LedgerEntry, movement: Movement) -> bool:
     """Return whether an entry is a further line of a sale. Partitions can have equal seqs."""
-    if entry.kind not in _SALES or movement.kind != "sale":
+    if entry.kind not in SALE_ENTRY_KINDS or movement.kind != "sale":
         return False
     return entry.seq == movement.seq and time_us_of(entry.at) == movement.time_us
 
 
-def _sales_and_reversals(row: HistoryRow, sender: Sender) -> Iterable[Movement]:
+def _sales_and_reversals(command: PastCommand, sender: Sender) -> Iterable[Movement]:
     """Yield a movement for each operation of a command that sells or reverses goods."""
-    for effect, restores in with_restoring(effects_of(row)):
-        is_sale = effect.kind in SALE_KINDS
-        movement = _movement(row.seq, row.time_us, effect.about, sender, is_sale=is_sale)
+    for effect, restores in command.effects_with_restoring():
+        # A reversal without lines only restates the totals of a restored command.
+        is_reversal = effect.reverses and effect.lines
+        if not is_reversal and not effect.is_sale:
+            continue
+        movement = _movement(
+            command.seq, command.time_us, effect.about, sender, is_sale=effect.is_sale
+        )
         for line in effect.lines:
             movement.deltas[line.sku, line.location] += line.delta
-        target = effect.subject
-        if isinstance(target, PartlyReversed):
-            totals = {(sku, location): abs(units) for sku, location, units in sorted(target.lines)}
+        if (totals := effect.reversed_so_far) is not None:
             movement.totals = Counter(totals)
-        # A reversal without lines only restates the totals of a restored command.
-        if isinstance(target, Reversed | PartlyReversed) and effect.lines:
-            movement.target = target.seq
-            movement.restores = restores
-        if movement.target or is_sale:
-            yield movement
+        movement.target = effect.reverses
+        movement.restores = restores
+        yield movement
 
 
 def _movement(

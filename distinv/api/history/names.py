@@ -1,0 +1,18 @@
+"""The kinds and reasons by which the view's callers classify effects and ledger entries."""
+
+from distinv.inventory.protocol.history import (
+    CORRECTION,
+    COUNT,
+    DEFAULT_REASONS,
+    KIND_NAMES,
+    RETURNED,
+    SALE_KINDS,
+)
+from distinv.inventory.protocol.kinds import Kind
+
+__all__ = ["CORRECTION", "COUNT", "ENTRY_KINDS", "RETURNED", "SALE_ENTRY_KINDS", "Kind"]
+
+ENTRY_KINDS = tuple(KIND_NAMES[kind] for kind in DEFAULT_REASONS)
+"""All values of `LedgerEntry.kind`."""
+SALE_ENTRY_KINDS = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)
+"""The values of `LedgerEntry.kind` with which goods are shipped."""

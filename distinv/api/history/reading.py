@@ -1,0 +1,59 @@
+"""Read commands from the history of one cluster or store. Each partition has its own."""
+
+from __future__ import annotations
+
+from distinv._util.messages import Message
+from distinv.api import paging, query_builders
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand, commands_in
+from distinv.errors import Unavailable
+
+
+def history_changed() -> Unavailable:
+    """Return the error for commands that were archived, or lost in a restore, during a read."""
+    return Unavailable(Message("the history changed while it was being read; try again"))
+
+
+async def latest_seq(backend: Backend) -> int:
+    """Return the seq of the latest command, whether it was accepted or rejected."""
+    return (await backend.query(query_builders.history(None, 1))).seq
+
+
+async def archived_to(backend: Backend) -> int:
+    """Return the seq of the last archived command, or 0 if nothing has been archived."""
+    return (await backend.query(query_builders.history((0, 0), 1))).archived_to
+
+
+async def read_command(backend: Backend, seq: int) -> PastCommand | None:
+    """Return the command at `seq`, or None if it was rejected, archived or lost."""
+    commands = commands_in(await backend.query(query_builders.command_at(seq)), seq)
+    return commands[0] if commands else None
+
+
+async def commands_after(backend: Backend, seq: int, limit: int) -> list[PastCommand]:
+    """Return up to `limit` commands with a single query, or none if `seq` is archived or lost."""
+    page = await backend.query(query_builders.history((seq, 0), limit))
+    return commands_in(page, page.seq)
+
+
+def command_pages(
+    backend: Backend, after_seq: int, last_seq: int
+) -> paging.AsyncStream[list[PastCommand]]:
+    """Yield the commands after `after_seq` up to `last_seq`, in order. A page may be empty.
+
+    Raises Unavailable if any of the commands are gone.
+    """
+    limit = min(paging.PAGE_ROWS, last_seq - after_seq)
+    position = after_seq, 0
+
+    async def more() -> list[list[PastCommand]] | None:
+        nonlocal position
+        if position >= (last_seq, 0):
+            return None
+        page = await backend.query(query_builders.history(position, limit))
+        if page.archived_to or page.lost or page.seq < last_seq:
+            raise history_changed()
+        position = page.end
+        return [commands_in(page, last_seq)]
+
+    return paging.AsyncStream(more)
