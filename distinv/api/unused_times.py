@@ -28,9 +28,9 @@ from distinv.inventory.protocol.commands import (
     Operation,
     SetOnHand,
 )
-from distinv.inventory.protocol.history import COUNT
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import CountsQuery
+from distinv.inventory.protocol.reasons import COUNT, meaning_of
 from distinv.model import LedgerEntry, datetime_of
 
 LOGGER = logging.getLogger("distinv.client")
@@ -120,7 +120,7 @@ async def warn_of_unused_times(
         if isinstance(operation, AddToCount):
             added |= _between_shelves(operation, stated_us, accepted)
         elif isinstance(operation, SetOnHand):
-            if is_back_dated and operation.about.reason != COUNT:
+            if is_back_dated and not await _was_count(backend, operation, accepted):
                 overwritten[operation.sku, operation.location] = _Period(
                     stated_us, accepted.time_us
                 )
@@ -130,6 +130,27 @@ async def warn_of_unused_times(
             _warn(_OPENED)  # The lines come later, so nothing shows yet whether the time matters.
     await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
     await _warn_if_moved(backend, added, accepted, _ADDED)
+
+
+async def _was_count(backend: Backend, operation: SetOnHand, accepted: Accepted) -> bool:
+    """Return whether a `set_on_hand` was booked as a physical count, as far as is known."""
+    reason = operation.about.reason
+    if reason == COUNT:
+        return True
+    if meaning_of(reason) != COUNT:
+        return False
+    # Another letter case needs protocol 6, which then books the reason in lower case.
+    booked = query_builders.ledger(
+        sku=operation.sku,
+        location=operation.location,
+        since=datetime_of(accepted.time_us),
+        timeout=_TIMEOUT_SECONDS,
+    )
+    try:
+        entries = await backend.query(booked)
+    except DistinvError:
+        return False
+    return all(entry.reason != reason for entry in entries)
 
 
 def _between_shelves(operation: AddToCount, stated_us: int, accepted: Accepted) -> _Periods:

@@ -30,6 +30,7 @@ from distinv.inventory.protocol.declarations import (
 )
 from distinv.inventory.protocol.history import Record, is_sale, takes_back
 from distinv.inventory.protocol.queries import Query, ResolveQuery
+from distinv.inventory.protocol.reasons import as_booked
 from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
 from distinv.wire.versions import Since
@@ -59,7 +60,7 @@ def _reverses_sale(operation: Reverse | ReverseLines, record: Record, protocol: 
     """Return whether the state machine will apply a reversal only to goods that were shipped."""
     if protocol < Since.ONE_COUNT_RULE:
         return is_sale(record)
-    return takes_back(operation, record)
+    return takes_back(as_booked(operation, protocol), record, protocol)
 
 
 def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) -> str:

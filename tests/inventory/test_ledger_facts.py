@@ -118,23 +118,14 @@ def test_shipped_loss_is_undone_after_the_sale_of_its_command():
     assert booked(history, reverse(both, reason="correction"))[1] == {"sold": 2, "adjusted": 2}
 
 
-def test_return_with_a_reference_is_explained_without_reading_its_sale(monkeypatch):
+def test_return_is_explained_without_decoding_the_lines_of_its_sale(monkeypatch):
     history = stocked()
     sale = history.run(sell(3, reference="R"))
     returned = history.run(reverse(sale, 2))
-    read = []
-    get = Outlines.get
-
-    def recording_get(outlines, seq):
-        read.append(seq)
-        return get(outlines, seq)
-
-    monkeypatch.setattr(Outlines, "get", recording_get)
+    monkeypatch.delattr(Outlines, "lines")
     (entry,) = ledger(history, since=returned)
     assert (entry.breakdown, entry.reference, entry.reverses) == ({"returned": 2}, "R", sale)
-    assert read == []
     assert to_json(ledger(history, since=returned, sku="MUG")) == to_json([entry])
-    assert read == [returned]
 
 
 def test_transfer_that_is_sent_back_is_no_return():

@@ -69,3 +69,21 @@ def compare(workload, seed, protocols):
 def test_store_matches_reference_model_across_protocol_switches(first, protocols, workload):
     for seed in range(first, first + 5):
         compare(workload, seed, protocols)
+
+
+class CapitalizingWorkload(CountingWorkload):
+    def operations(self, *counts):
+        operations = super().operations(*counts)
+        for name, arguments in operations:
+            if name == "receive":
+                arguments["reason"] = self.draw.one(None, "returned")
+            if arguments.get("reason"):
+                spell = self.draw.one(str.lower, str.title, str.upper)
+                arguments["reason"] = spell(arguments["reason"])
+        return operations
+
+
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
+def test_store_matches_reference_model_with_reasons_in_any_letter_case(first):
+    for seed in range(first, first + 5):
+        compare(CapitalizingWorkload, seed, (5, 6, 6))

@@ -38,6 +38,7 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.history import COUNT, Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ItemRow, ThresholdRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, is_left_over, other_owner
+from distinv.inventory.protocol.reasons import as_booked
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
@@ -98,6 +99,7 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
         raise _stale(Reason.LEVEL_VERSION, cell, cell.version, operation.if_version)
     if operation.if_on_hand is not None and operation.if_on_hand != cell.on_hand:
         raise _stale(Reason.LEVEL_ON_HAND, cell, cell.on_hand, operation.if_on_hand)
+    operation = as_booked(operation, transaction.protocol)
     if transaction.protocol < Since.ONE_COUNT_RULE:
         protocol_3_counts.set_on_hand(transaction, operation, cell)
     elif operation.about.reason == COUNT:

@@ -47,6 +47,7 @@ from distinv.inventory.protocol.history import (
     is_sale,
     takes_back,
 )
+from distinv.inventory.protocol.reasons import as_booked
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 from distinv.wire.versions import Since
@@ -91,7 +92,8 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
         protocol_3_reversals.reverse(transaction, operation)
         return
     record = reversible_record(transaction, operation.seq)
-    of_sale = takes_back(operation, record)
+    operation = as_booked(operation, transaction.protocol)
+    of_sale = takes_back(operation, record, transaction.protocol)
     allowance = Allowance(transaction, record)
     if not allowance.lines:
         raise OperationRejected(Reason.MOVED_NOTHING, record.seq)

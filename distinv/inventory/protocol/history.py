@@ -34,18 +34,17 @@ from distinv.inventory.protocol.outcomes import (
     ThresholdRow,
 )
 from distinv.inventory.protocol.queries import LedgerRow
+from distinv.inventory.protocol.reasons import CORRECTION as CORRECTION
+from distinv.inventory.protocol.reasons import COUNT as COUNT
+from distinv.inventory.protocol.reasons import RETURNED as RETURNED
+from distinv.inventory.protocol.reasons import meaning_of
+from distinv.wire.versions import Since
 
 SIGNALS = (Kind.LOW_STOCK, Kind.OUT_OF_STOCK, Kind.BACK_IN_STOCK)
 KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
 DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 } | {Kind.ALREADY_COUNTED.value: "count"}
-RETURNED = "returned"
-"""The reason that marks a reversal as a return."""
-CORRECTION = "correction"
-"""The reason that marks a reversal as the correction of a mistake."""
-COUNT = "count"
-"""The reason that marks a `set_on_hand` as a physical count."""
 LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
 SALE_KINDS = tuple(kind for kind, each in MOVEMENTS.items() if each.role is Role.SALE)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)
@@ -302,7 +301,7 @@ def shipped_by(record: Record) -> dict[tuple[str, str], int]:
     return shipped
 
 
-def takes_back(operation: Reverse | ReverseLines, record: Record) -> bool:
+def takes_back(operation: Reverse | ReverseLines, record: Record, protocol: int) -> bool:
     """Return whether a reversal concerns only the goods that a command shipped.
 
     If the command also moved other goods, the reversal's arguments must show which are meant.
@@ -317,22 +316,26 @@ def takes_back(operation: Reverse | ReverseLines, record: Record) -> bool:
     lines = operation.lines if isinstance(operation, ReverseLines) else ()
     is_returned = operation.about.reason == RETURNED
     if not lines:  # Everything is reversed, except when a customer returns an exchange.
-        return is_returned and _is_exchange(record)
+        return is_returned and _is_exchange(record, protocol)
     names = {*shipped, *[(sku, None) for sku, _ in shipped]}
     if any((line.sku, line.location) not in names for line in lines):
         return False
-    if is_returned or _is_exchange(record):
+    if is_returned or _is_exchange(record, protocol):
         return True
     # If more of a SKU arrived than left, its lines mean what arrived.
     gains = _gains_by_sku(record)
     return all(gains[line.sku] <= 0 for line in lines)
 
 
-def _is_exchange(record: Record) -> bool:
+def _is_exchange(record: Record, protocol: int) -> bool:
     """Return whether a command that shipped goods also took some back."""
-    return any(
-        effect.kind == Kind.REVERSE or effect.about.reason == RETURNED for effect in record.effects
-    )
+    for effect in record.effects:
+        reason = effect.about.reason
+        if protocol >= Since.REASONS_IN_ANY_CASE:
+            reason = meaning_of(reason)
+        if effect.kind == Kind.REVERSE or reason == RETURNED:
+            return True
+    return False
 
 
 def _gains_by_sku(record: Record) -> Counter[str]:

@@ -84,7 +84,7 @@ def _fill_from_records(
     for record in records:
         if record.seq != page.begun:
             scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
-        if page.add(list(enumerate(ledger_rows(record))), record):
+        if page.add(list(enumerate(ledger_rows(record)))):
             break
         blocks_read = reader.blocks_read
         if scanned >= limits.page_scan_rows:
@@ -126,7 +126,7 @@ class _Page:
         self._room_bytes = limits.page_bytes
         self._last: tuple[int, int] | None = None
 
-    def add(self, entries: Entries, record: Record | None = None) -> bool:
+    def add(self, entries: Entries) -> bool:
         """Add a command's entries. If the page becomes full, set `next` and return True."""
         query = self._query
         for line, row in reversed(entries) if query.newest_first else entries:
@@ -137,7 +137,7 @@ class _Page:
                 continue
             facts = None
             if row.kind in KINDS_WITH_FACTS and self._source is not None:
-                facts = self._source.of(row, line, record)
+                facts = self._source.of(row, line)
             reference = row.reference
             if facts is not None and facts.reference:
                 reference = facts.reference

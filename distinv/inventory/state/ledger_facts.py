@@ -16,11 +16,8 @@ from distinv.inventory.protocol import causes
 from distinv.inventory.protocol.history import (
     COUNT,
     KIND_NAMES,
-    RETURNED,
     Kind,
-    PartlyReversed,
     Record,
-    Reversed,
     decode_effects,
     ledger_rows,
 )
@@ -38,7 +35,7 @@ from distinv.inventory.state.heir_index import HeirIndex
 from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
-from distinv.inventory.state.ledger_reversals import Tracer, cause_for_sale
+from distinv.inventory.state.ledger_reversals import Tracer, cause_of_undoing
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])
@@ -71,13 +68,8 @@ class LedgerFacts:
             self._search = ReferenceSearch(self._tables.ledger, self._outlines, reference)
         return self._search
 
-    def of(self, row: LedgerRow, number: int, record: Record | None = None) -> EntryFacts | None:
-        """Return the facts of an entry, given its index among the entries of its command.
-
-        The command's `record`, if the caller has it, saves reading the usual return again.
-        """
-        if record is not None and (facts := _of_plain_return(row, record)):
-            return facts
+    def of(self, row: LedgerRow, number: int) -> EntryFacts | None:
+        """Return the facts of an entry, given its index among the entries of its command."""
         cached = self._commands.get(self._key(row.seq))
         if cached is None:
             return self._derive(row, number)
@@ -179,29 +171,15 @@ class LedgerFacts:
         original = self._outlines.get(step.reverses)
         if original is None or original.reference is None:
             return None
-        cause = original.cause
-        if cause == causes.SOLD:
+        if original.cause == causes.UNKNOWN:
+            return None
+        if original.only_ships:
             lines = decode_effects(row.seq, row.body)[step.index].lines
             if not all(line.delta > 0 for line in lines):
                 return None  # Some goods were taken back without being restocked.
-            cause = cause_for_sale(step, original)
-        elif cause == causes.UNKNOWN or step.only_returns:
-            return None
+        cause = cause_of_undoing(step, original)
         inherited = "" if step.reference else original.reference
         return EntryFacts(step.reverses, reference=inherited, cause=cause)
-
-
-def _of_plain_return(row: LedgerRow, record: Record) -> EntryFacts | None:
-    """Return the facts if the command only restocks one line, under a reference of its own."""
-    effect = record.effects[0]
-    if len(record.effects) > 1 or len(effect.lines) > 1:
-        return None
-    if not isinstance(effect.subject, (Reversed, PartlyReversed)):
-        return None
-    is_return = effect.is_return or effect.about.reason == RETURNED
-    if is_return and row.delta > 0 and row.reference:
-        return EntryFacts(effect.subject.seq, {causes.RETURNED: row.delta})
-    return None
 
 
 def _shortened(history: History, length: int) -> History:

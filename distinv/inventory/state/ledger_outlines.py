@@ -13,16 +13,14 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
-from distinv.inventory.protocol.causes import UNKNOWN, cause_of
+from distinv.inventory.protocol.causes import SOLD, UNKNOWN, cause_of
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
-    RETURNED,
     SALE_KINDS,
     Counted,
     Kind,
-    LineEffect,
     PartlyReversed,
     Record,
     Reversed,
@@ -74,7 +72,6 @@ class _EffectAbout(_EffectStart, gc=False):
 _decode_abouts = msgspec.msgpack.Decoder(list[_EffectAbout]).decode
 _decode_effects = msgspec.msgpack.Decoder(list[_Effect]).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
-_decode_line = msgspec.msgpack.Decoder(LineEffect).decode
 _FIRST_ENTRY = attrgetter("first_entry")
 
 
@@ -90,8 +87,6 @@ class Step(msgspec.Struct, gc=False):
     reason: str
     reference: str
     is_marked_return: bool
-    only_returns: bool = False
-    """Whether this is a return that lowers no level, unlike a transfer that is sent back."""
     reverses: int = 0
     stocktake: int = 0
     counted_us: int = 0
@@ -101,12 +96,14 @@ class Outline(msgspec.Struct, gc=False):
     seq: int
     steps: list[Step]
     cause: str
-    """The cause that all operations share, or `UNKNOWN`."""
+    """The cause that all operations share. `UNKNOWN` if they differ, or if only some ship."""
     reference: str | None
     """The reference that all operations share, or None."""
     has_already_counted: bool
     entries: int = 0
     """Number of the command's ledger entries."""
+    only_ships: bool = False
+    """Whether all operations ship goods, for whatever reason."""
 
     def step_of(self, entry: int) -> Step:
         return self.steps[bisect_right(self.steps, entry, key=_FIRST_ENTRY) - 1]
@@ -134,6 +131,12 @@ class CommandLines:
 
     def __init__(self, outline: Outline, record: Record, tables: Tables) -> None:
         self.shipped = shipped_by(record)
+        self.shipping_levels: dict[str, list[LevelKey]] = {}
+        """The levels from which each SKU was shipped."""
+        for sku, location in self.shipped:
+            self.shipping_levels.setdefault(sku, []).append((sku, location))
+        self.unsold_skus: set[str] = set()
+        """The SKUs that were shipped with a reason that means no sale."""
         self.deltas: dict[LevelKey, list[tuple[Step, int]]] = {}
         self.sale_references: dict[str, set[str]] = {}
         """The references under which each SKU was sold."""
@@ -148,6 +151,8 @@ class CommandLines:
                 self.deltas.setdefault((line.sku, line.location), []).append((step, line.delta))
                 if step.kind in SALE_KINDS:
                     self.sale_references.setdefault(line.sku, set()).add(step.reference)
+            if step.kind in SALE_KINDS and cause_of(KIND_NAMES[step.kind], step.reason) != SOLD:
+                self.unsold_skus.update([line.sku for line in effect.lines])
             if step.reverses:
                 self._add_totals(step, effect.subject, tables)
 
@@ -297,6 +302,7 @@ def _outline(seq: int, body: bytes) -> Outline:
         raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error
     outline = Outline(seq, [], UNKNOWN, reference=None, has_already_counted=False)
     causes = set()
+    ships = set()
     references = set()
     for index, effect in enumerate(effects):
         if effect.kind not in DEFAULT_REASONS:
@@ -307,8 +313,10 @@ def _outline(seq: int, body: bytes) -> Outline:
             outline.has_already_counted = True
         else:
             causes.add(cause_of(KIND_NAMES[effect.kind], effect.about.reason))
+            ships.add(effect.kind in SALE_KINDS)
             references.add(effect.about.reference)
-    if len(causes) == 1:
+    outline.only_ships = ships == {True}
+    if len(causes) == 1 and len(ships) == 1:
         outline.cause = causes.pop()
     if len(references) == 1:
         outline.reference = references.pop()
@@ -322,17 +330,8 @@ def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
     subject = effect.subject
     if isinstance(subject, (Reversed, PartlyReversed)):
         step.reverses = subject.seq
-        if is_return or about.reason == RETURNED:
-            step.only_returns = _lowers_nothing(seq, effect)
     elif isinstance(subject, CountRow):
         step.stocktake = subject.id
     elif isinstance(subject, Counted):
         step.counted_us = subject.time_us
     return step
-
-
-def _lowers_nothing(seq: int, effect: _Effect) -> bool:
-    try:
-        return all(_decode_line(line).delta >= 0 for line in effect.lines)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error

@@ -4,7 +4,8 @@ A reversal stores only the reversed seq, its net change at each level, and the n
 `apply.allowances`. As there, a level of the original has two *lines*: shipped goods, and the rest.
 
 Invariant: a breakdown adds up to its entry's delta. The corrections that together undo a line have
-the opposite of that line's breakdown.
+the opposite of that line's breakdown. So have other reversals, except that sold goods can come
+back as returned, and shipped goods can be left out of the stock.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from __future__ import annotations
 import msgspec
 
 from distinv._util.work import report_work
-from distinv.inventory.protocol import causes
+from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.causes import Breakdown, combined, evident_breakdown, negated
-from distinv.inventory.protocol.history import CORRECTION, KIND_NAMES, RETURNED, SALE_KINDS, Kind
+from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS, Kind
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step
 
@@ -31,11 +32,11 @@ class _Original(msgspec.Struct, gc=False):
     """The movements of a reversed command at one level."""
 
     shipped: int
-    written_off: int = 0
-    """Units of `shipped` that were losses. They are undone after those that were sold."""
+    unsold: Breakdown = {}
+    """Units of `shipped` that were no sales. They are undone after those that were sold."""
     references: set[str] = set()
     rest: Breakdown = {}
-    not_restocked: int = 0
+    not_restocked: Breakdown = {}
     """Units of `rest` that were taken back from a sale, and so can be undone one by one."""
 
     @property
@@ -44,25 +45,33 @@ class _Original(msgspec.Struct, gc=False):
 
     @property
     def rest_units(self) -> int:
-        return abs(self.rest_change) or self.not_restocked or 1
+        return abs(self.rest_change) or sum(self.not_restocked.values()) or 1
 
     @property
     def is_sale_major(self) -> bool:
         return self.shipped > 0 and self.rest_change <= self.shipped
+
+    def unsold_among(self, units: int) -> Breakdown:
+        """Return the part of `unsold` that is among the first units of `shipped`."""
+        sold = self.shipped - sum(self.unsold.values())
+        return _first_units(self.unsold, max(0, units - sold))
 
     def part_of_rest(self, units: int) -> Breakdown:
         """Return the first units of `rest`. Several causes are undone in their booked order."""
         if units == self.rest_units:
             return self.rest
         if not self.rest_change:
-            return {causes.RETURNED: units, causes.NOT_RESTOCKED: -units}
-        direction = 1 if self.rest_change > 0 else -1
-        part = {}
-        for cause, change in self.rest.items():
-            taken = min(units, max(0, direction * change))
-            part[cause] = direction * taken
-            units -= taken
-        return part
+            return _first_units(self.not_restocked, units) | {causes.NOT_RESTOCKED: -units}
+        if self.rest_change > 0:
+            return _first_units(self.rest, units)
+        return negated(_first_units(negated(self.rest), units))
+
+
+class _Taken(msgspec.Struct, gc=False):
+    """The shipped units that one reversal has taken back."""
+
+    units: int
+    unsold: Breakdown
 
 
 class Tracer:
@@ -71,23 +80,16 @@ class Tracer:
     def __init__(self, outlines: Outlines, level: LevelKey) -> None:
         self._outlines = outlines
         self._level = level
-        self._originals: dict[int, _Original] = {}
+        self._originals: dict[tuple[int, LevelKey], _Original] = {}
 
     def trace(self, step: Step, delta: int, depth: int = 0) -> Traced:
         """Return the breakdown and the reference of any line."""
-        is_restocked_return = step.only_returns and delta > 0
-        if is_restocked_return and step.reference:  # The usual return needs nothing from its sale.
-            return Traced({causes.RETURNED: delta}, step.reference)
         outline = self._outlines.get(step.reverses) if depth < DEPTH_MAX else None
         if outline is None:
-            kind = KIND_NAMES[step.kind]
-            reason = RETURNED if step.is_marked_return else step.reason
-            return Traced(evident_breakdown(kind, reason, delta), step.reference)
+            return Traced(_without_original(step, delta), step.reference)
         traced = _from_outline(step, outline, delta)
         if traced is None:
             traced = self._from_lines(step, outline, delta, depth)
-        if is_restocked_return:
-            traced.breakdown = {causes.RETURNED: delta}
         if step.reference:
             traced.reference = step.reference
         return traced
@@ -120,24 +122,52 @@ class Tracer:
             sku, _ = self._level  # The goods may have left another location.
             reference = _only(lines.sale_references.get(sku, set()))
             if delta:
-                return Traced({causes.RETURNED: delta}, reference)
+                unsold = self._unsold_arriving(step, delta, depth)
+                return Traced(_of_shipped(step, outline, delta, unsold), reference)
         else:
             reference = _only(self._original(outline.seq, depth).references)
         return Traced(self._breakdown(step, outline, delta, depth), reference)
 
     def _breakdown(self, step: Step, outline: Outline, delta: int, depth: int) -> Breakdown:
         original = self._original(outline.seq, depth)
-        before, after = self._reversed(step, original.shipped, is_major=original.is_sale_major)
-        shipped = after - before
-        if shipped and not delta and (step.is_marked_return or not original.rest):
-            return {causes.RETURNED: shipped, causes.NOT_RESTOCKED: -shipped}
-        cause = cause_for_sale(step, outline)
-        all_sold = original.shipped - original.written_off
-        written_off = max(0, after - max(before, all_sold))
+        taken = self._taken(step, depth)
+        of_shipped = _of_shipped(step, outline, taken.units, taken.unsold)
+        if taken.units and not delta and (step.is_marked_return or not original.rest):
+            return of_shipped | {causes.NOT_RESTOCKED: -taken.units}
         if original.shipped and not original.rest:
-            return combined({cause: delta - written_off, causes.ADJUSTED: written_off})
-        of_shipped = {cause: shipped - written_off, causes.ADJUSTED: written_off}
-        return combined(of_shipped, self._undone_rest(step, original, delta - shipped))
+            return _of_shipped(step, outline, delta, taken.unsold)
+        of_rest = self._undone_rest(step, original, delta - taken.units)
+        resold = of_rest.get(causes.SOLD, 0)
+        if resold > 0:  # The original had restored a sale, whose goods can be returned too.
+            cause = _cause_for_sale(step, outline)
+            of_rest = combined(of_rest, {causes.SOLD: -resold}, {cause: resold})
+        return combined(of_shipped, of_rest)
+
+    def _taken(self, step: Step, depth: int) -> _Taken:
+        """Return what a reversal has taken back of the goods that left this level."""
+        original = self._original(step.reverses, depth)
+        before, after = self._reversed(step, original.shipped, is_major=original.is_sale_major)
+        unsold = combined(original.unsold_among(after), negated(original.unsold_among(before)))
+        return _Taken(after - before, unsold)
+
+    def _unsold_arriving(self, step: Step, delta: int, depth: int) -> Breakdown:
+        """Return the unsold units among those that a return brings here, from whichever level."""
+        lines = self._outlines.lines(step.reverses)
+        sku, _ = self._level
+        if sku not in lines.unsold_skus:
+            return {}
+        own = self._taken(step, depth)
+        if own.units == delta:
+            return own.unsold
+        # The return has named this location for all of its goods.
+        sources = [self._at(level) for level in lines.shipping_levels.get(sku, ())]
+        return combined(*[source._taken(step, depth).unsold for source in sources])
+
+    def _at(self, level: LevelKey) -> Tracer:
+        """Return a tracer for another level, which shares what this one has read."""
+        tracer = Tracer(self._outlines, level)
+        tracer._originals = self._originals
+        return tracer
 
     def _undone_rest(self, step: Step, original: _Original, delta: int) -> Breakdown:
         """Return the breakdown of the part of a reversal that does not concern shipped goods."""
@@ -163,24 +193,26 @@ class Tracer:
         )
 
     def _original(self, seq: int, depth: int) -> _Original:
-        if seq in self._originals:
-            return self._originals[seq]
+        if (seq, self._level) in self._originals:
+            return self._originals[seq, self._level]
         report_work()
         lines = self._outlines.lines(seq)
         original = _Original(lines.shipped.get(self._level, 0))
         for step, delta in lines.deltas.get(self._level, ()):
             if step.kind in SALE_KINDS and original.shipped:
                 original.references.add(step.reference)
-                if causes.cause_of(KIND_NAMES[step.kind], step.reason) != causes.SOLD:
-                    original.written_off -= delta
+                cause = causes.cause_of(KIND_NAMES[step.kind], step.reason)
+                if cause != causes.SOLD:
+                    original.unsold = combined(original.unsold, {cause: -delta})
             elif step.kind != Kind.ALREADY_COUNTED:
                 traced = self.trace(step, delta, depth + 1)
                 original.rest = combined(original.rest, traced.breakdown)
                 original.references.add(traced.reference)
                 not_restocked = -traced.breakdown.get(causes.NOT_RESTOCKED, 0)
-                if not_restocked > 0 and self._originals[step.reverses].shipped:
-                    original.not_restocked += not_restocked
-        self._originals[seq] = original
+                if not_restocked > 0 and self._originals[step.reverses, self._level].shipped:
+                    taken_back = _first_units(traced.breakdown, not_restocked)
+                    original.not_restocked = combined(original.not_restocked, taken_back)
+        self._originals[seq, self._level] = original
         return original
 
 
@@ -188,20 +220,56 @@ def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
     """Trace the reversal of a command whose lines are all alike, or else return None."""
     if original.cause == causes.UNKNOWN or original.reference is None:
         return None
-    if original.cause != causes.SOLD:
-        return Traced({original.cause: delta} if delta else {}, original.reference)
-    if not delta:
+    if delta:
+        return Traced({cause_of_undoing(step, original): delta}, original.reference)
+    if original.only_ships:
         return None  # Only the totals show how many units were not restocked.
-    return Traced({cause_for_sale(step, original): delta}, original.reference)
+    return Traced({}, original.reference)
 
 
-def cause_for_sale(step: Step, original: Outline) -> str:
-    """Return the cause of reversing shipped goods, by the rule of `reversal_steps.classify`."""
-    if step.is_marked_return or step.reason == RETURNED:
+def _without_original(step: Step, delta: int) -> Breakdown:
+    """Return the breakdown of a line that reverses nothing, or a command that is gone."""
+    if step.is_marked_return and delta > 0:
+        return {causes.SOLD if _withdraws_sale(step) else causes.RETURNED: delta}
+    return evident_breakdown(KIND_NAMES[step.kind], step.reason, delta)
+
+
+def cause_of_undoing(step: Step, original: Outline) -> str:
+    """Return the cause of reversing a command whose operations all have the same cause."""
+    if original.cause == causes.SOLD and original.only_ships:
+        return _cause_for_sale(step, original)
+    return original.cause
+
+
+def _of_shipped(step: Step, original: Outline, units: int, unsold: Breakdown) -> Breakdown:
+    """Return the breakdown of taking back shipped units, of which all but `unsold` were sold."""
+    sold = units - sum(unsold.values())
+    return combined({_cause_for_sale(step, original): sold}, unsold)
+
+
+def _cause_for_sale(step: Step, original: Outline) -> str:
+    """Return the cause of reversing sold goods."""
+    if _withdraws_sale(step):
+        return causes.SOLD
+    if step.is_marked_return or reasons.meaning_of(step.reason) == reasons.RETURNED:
         return causes.RETURNED
-    if original.cause == causes.SOLD and step.reason not in ("", CORRECTION):
+    if original.only_ships and step.reason:
         return causes.RETURNED  # Protocol 3 did not mark its returns.
     return causes.SOLD
+
+
+def _withdraws_sale(step: Step) -> bool:
+    """Return whether a reversal's reason says that the goods were not sold after all."""
+    return reasons.meaning_of(step.reason) in (reasons.CORRECTION, reasons.CANCELLED)
+
+
+def _first_units(breakdown: Breakdown, units: int) -> Breakdown:
+    """Return the first units of a breakdown's positive causes, in their booked order."""
+    part = {}
+    for cause, change in breakdown.items():
+        part[cause] = min(units, max(0, change))
+        units -= part[cause]
+    return part
 
 
 def _only(references: set[str]) -> str:

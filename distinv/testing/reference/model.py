@@ -24,7 +24,7 @@ from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reservations import end, ready_backorders
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import PastLevels, State
-from distinv.wire.versions import NEWEST_PROTOCOL
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
 
@@ -292,6 +292,8 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
     value = None
     for name, arguments in operations:
         about, own = _split(name, arguments)
+        if state.protocol >= Since.REASONS_IN_ANY_CASE:
+            about["reason"] = _booked_reason(name, about["reason"])
         state.effects.given_reasons.append(about["reason"])
         if not about["reason"]:
             about["reason"] = _definition(name).reason
@@ -299,6 +301,14 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
         state.effects.operations.append(about)
         value = _definition(name).run(state, **own)
     return value
+
+
+def _booked_reason(name: str, reason: str | None) -> str | None:
+    """Return a reason as the ledger shows it: in lower case if it decides the stock."""
+    deciding = {"set_on_hand": ["count"], "reverse": ["returned", "correction"]}
+    if reason and reason.lower() in deciding.get(name, []):
+        return reason.lower()
+    return reason
 
 
 def _payload(operations: Sequence[Operation]) -> list[Row]:

@@ -90,7 +90,10 @@ def _is_of_sale(state: State, original: Effects, asked: Quantities, goes_elsewhe
     if goes_elsewhere:
         return True
     is_returned = state.about["reason"] == "returned"
-    is_exchange = bool(original.undone) or "returned" in original.given_reasons
+    reasons = [reason for reason in original.given_reasons if reason]
+    if state.protocol >= Since.REASONS_IN_ANY_CASE:
+        reasons = [reason.lower() for reason in reasons]
+    is_exchange = bool(original.undone) or "returned" in reasons
     if not asked:
         return is_exchange and is_returned  # A plain reversal undoes the whole command.
     if not all(_refers_to(line, sold) for line in asked):
