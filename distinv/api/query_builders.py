@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timedelta
 from inspect import isfunction
-from typing import Any, Generic, TypedDict, TypeVar, Unpack
+from typing import Any, Generic, NamedTuple, TypedDict, TypeVar, Unpack
 from uuid import UUID
 
 import msgspec
@@ -416,15 +416,6 @@ def ledger(
     return _prepare(query, options, read)
 
 
-def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
-    """Like `ledger`, but without facts. An entry that only inherits a reference shows none."""
-
-    def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
-        return Page(ledger_entries_of(page.entries, ()), page.next, page.seq, page.archived_to)
-
-    return msgspec.structs.replace(ledger(**filters), read=read)
-
-
 def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
     """Get a fingerprint of all stock, for comparing inventories.
 
@@ -660,10 +651,20 @@ def level_rows(keys: Sequence[tuple[str, str]]) -> PreparedQuery[tuple[LevelRow,
     return _prepare(queries.LevelsQuery(tuple(keys)), {}, lambda answer: tuple(answer.levels))
 
 
-def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery[queries.Unknown]:
+class UnknownNames(NamedTuple):
+    skus: tuple[str, ...]
+    discontinued: tuple[str, ...]
+    locations: tuple[str, ...]
+
+
+def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery[UnknownNames]:
     """Find which of these SKUs and locations do not exist, and which items are discontinued."""
     names = tuple(map(text, skus)), tuple(map(text, locations))
-    return _prepare(queries.UnknownNamesQuery(*names), {}, _expect(queries.Unknown))
+    return _prepare(
+        queries.UnknownNamesQuery(*names),
+        {},
+        lambda answer: UnknownNames(answer.skus, answer.discontinued, answer.locations),
+    )
 
 
 def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[queries.LatestCounts]:

@@ -384,6 +384,11 @@ class Resolution:
     """
     outcome: Outcome | None
 
+    @property
+    def is_absent(self) -> bool:
+        """Whether no accepted command has used this idempotency key so far."""
+        return self.status is KeyStatus.ABSENT
+
     def conclude(self) -> Receipt | RejectionError | None:
         """Return the receipt of an applied command, the error of a rejected one, or else None.
 

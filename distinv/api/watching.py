@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from typing import TypeAlias
 
 from attrs import evolve, frozen
 from msgspec.structs import replace
@@ -141,6 +142,10 @@ def _checked_kinds(kinds: Iterable[str] | None) -> frozenset[str] | None:
     return names
 
 
+UnfilteredChange: TypeAlias = tuple[HistoryPosition, Change, tuple[Effect, ...]]
+"""A change with its position, and with the effects that `Watch.filtered` needs."""
+
+
 class Watch:
     """The position and filters of one watch. Call `query` and `read` alternately."""
 
@@ -163,6 +168,8 @@ class Watch:
         self._token: WatchToken | None = None
         self.answered = False
         """Whether the first response has arrived. Only later queries may wait for changes."""
+        self.is_caught_up = False
+        """Whether the last response reached the end of its server's history."""
         if isinstance(after, int) and not isinstance(after, bool) and 0 <= after < _END:
             self._token = WatchToken(cluster=0, seq=after, number=0)
         elif after is not None:
@@ -191,14 +198,13 @@ class Watch:
         if not reported:
             yield Progress(str(self.token), self.token.seq)
 
-    def read_all(
-        self, answer: History
-    ) -> Iterator[tuple[HistoryPosition, Change, tuple[Effect, ...]]]:
+    def read_all(self, answer: History) -> Iterator[UnfilteredChange]:
         """Yield every change in a response, with its position and effects. Unlike `read`, this
         applies no filters.
         """
         is_first = not self.answered
         self.answered = True
+        self.is_caught_up = answer.end[0] >= answer.seq
         before = self._token
         if not self._cluster:
             self._cluster = answer.cluster

@@ -11,7 +11,6 @@ from distinv.api import query_builders
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import ItemEntry, Stock
-from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Level, Shortage
@@ -93,7 +92,9 @@ def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
     return levels
 
 
-def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) -> None:
+def _check_item(
+    sku: str, operation: c.Operation, index: int, unknown: query_builders.UnknownNames
+) -> None:
     if sku in unknown.skus:
         raise _rejection(Reason.NO_ITEM, sku, index)
     if sku in unknown.discontinued and isinstance(operation, c.Receive):

@@ -18,7 +18,6 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.inventory.protocol.queries import KeyStatus
 from distinv.web.problems import RequestError
 
 KEYS_KEPT = 50_000
@@ -69,9 +68,8 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
 
 async def is_stored(client: InventoryClient, key: str) -> bool:
     with suppress(InvalidRequest):  # The quotes can make a key too long.
-        return (
-            await backend_of(client).query(query_builders.resolve(key))
-        ).status is not KeyStatus.ABSENT
+        found = await backend_of(client).query(query_builders.resolve(key))
+        return not found.is_absent
     return False
 
 

@@ -13,10 +13,10 @@ import attrs
 import msgspec
 
 from distinv.api.calls import IMPLICIT_TRUE
+from distinv.api.history.names import ENTRY_KINDS
 from distinv.api.json_values import wide_ids
 from distinv.api.watching import KINDS
 from distinv.credentials.rights import RIGHTS
-from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.model import Change, LedgerEntry, Page
 from distinv.web.cluster import Identity
 from distinv.web.docstrings import description_of, field_description
@@ -35,7 +35,7 @@ _SIMPLE: dict[Any, dict[str, Any]] = {
 _ENUMS: dict[tuple[type, str], tuple[str, Sequence[str]]] = {
     (Change, "kind"): ("ChangeKind", KINDS),
     (WatchQuery, "kind"): ("ChangeKind", KINDS),
-    (LedgerEntry, "kind"): ("LedgerKind", [KIND_NAMES[kind] for kind in DEFAULT_REASONS]),
+    (LedgerEntry, "kind"): ("LedgerKind", ENTRY_KINDS),
     (Identity, "may"): ("Right", [*RIGHTS]),
 }
 """The schema name and the values of each `str` field whose values are declared elsewhere."""

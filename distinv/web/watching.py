@@ -19,10 +19,9 @@ from starlette.types import Receive, Scope, Send
 
 from distinv.api.backend import backend_of
 from distinv.api.json_values import as_json
-from distinv.api.watching import HistoryPosition, Watch, WatchToken
+from distinv.api.watching import HistoryPosition, UnfilteredChange, Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
-from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Progress
 from distinv.web.operations import Call, operation
 from distinv.web.problems import problem
@@ -110,11 +109,8 @@ async def _events(
 async def _read(client: InventoryClient, own: Watch) -> tuple[bytes, bool]:
     """Fetch the next events for one stream. Return the events and whether the stream caught up."""
     history = await backend_of(client).next_history(own)
-    return b"".join(map(_event, own.read(history))), _is_all(history)
-
-
-def _is_all(history: History) -> bool:
-    return history.end[0] >= history.seq
+    events = b"".join(map(_event, own.read(history)))
+    return events, own.is_caught_up
 
 
 def _event(change: Change | Progress) -> bytes:
@@ -126,10 +122,12 @@ def _event(change: Change | Progress) -> bytes:
 class _Batch:
     """The changes after position `start`, up to and including `end`. There may be none."""
 
-    def __init__(self, shared: Watch, history: History) -> None:
-        self.start = shared.token.position
-        self._changes = list(shared.read_all(history))
-        self.end = shared.token
+    def __init__(
+        self, start: HistoryPosition, changes: list[UnfilteredChange], end: WatchToken
+    ) -> None:
+        self.start = start
+        self._changes = changes
+        self.end = end
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
@@ -181,8 +179,10 @@ class Feed:
         try:
             await anyio.sleep_until(self._fetch_at)
             history = await backend_of(self._client).next_history(self._watch)
-            self._batches.append(_Batch(self._watch, history))
-            if history.rows and _is_all(history):
+            start = self._watch.token.position
+            changes = list(self._watch.read_all(history))
+            self._batches.append(_Batch(start, changes, self._watch.token))
+            if changes and self._watch.is_caught_up:
                 pause_s = min(PAUSE_MAX_S, self.streams * PAUSE_PER_STREAM_S)
                 self._fetch_at = anyio.current_time() + pause_s
         except DistinvError as error:

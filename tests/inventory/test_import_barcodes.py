@@ -10,7 +10,7 @@ import pytest
 from support.prepared_stores import prepared
 
 from distinv import InventoryStore
-from distinv.api.backend import backend_of
+from distinv.api.backend import ServerProtocols, backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.parsing import workbook
@@ -165,6 +165,10 @@ def test_older_servers_get_everything_but_the_barcodes(
     with monkeypatch.context() as patch:
         patch.setattr(backend, "send", old_send)
         patch.setattr(backend, "query", old_query)
+        if not answers_queries:
+            patch.setattr(backend, "server_protocols", lambda _: ServerProtocols(2, 2))
+            preview = run(f"sku,barcode\nCUP,{NEW}", dry_run=True)
+            assert "barcodes were left out" in preview.notes[0]
         report = run(f"sku,barcode,reorder_point\nCUP,{NEW},2")
     assert "barcodes were left out" in report.notes[0]
     assert details(store, "CUP") == ((), 2)

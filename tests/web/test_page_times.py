@@ -10,6 +10,7 @@ import pytest
 from test_page import COUNT, anyio_backend, shop  # noqa: F401
 from test_page_scanning import on_hand, submit, visit
 
+from distinv.api.history.commands import commands_in
 from distinv.inventory.state import reading
 from distinv.web.page import queued, queued_counts, returns
 from distinv.web.page.visit import Visit
@@ -192,11 +193,11 @@ async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypa
     made_at = await stamp(shop)
     for _ in range(5):
         await shop.client.purchase({"MUG": 1})
-    history = Mock(wraps=queued_counts.history)
-    monkeypatch.setattr(queued_counts, "history", history)
-    monkeypatch.setattr(queued_counts, "_HISTORY_ROWS", 1)
+    decode = Mock(wraps=commands_in)
+    monkeypatch.setattr("distinv.api.history.reading.commands_in", decode)
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 1)
     assert (await shop.post(COUNT, code="MUG", total=5, made_at=made_at)).status == 303
-    assert history.call_count == 1
+    assert decode.call_count == 2  # One for each scan.
 
 
 async def test_tab_of_release_0_4_gets_a_separate_form_for_none_found(shop):

@@ -25,6 +25,11 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.reading import (
+    history_changed,
+    read_command,
+)
 from distinv.api.open_orders import read_obstacles
 from distinv.api.splitting import send_in_parts
 from distinv.errors import (
@@ -58,17 +63,13 @@ from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow, Op
 from distinv.inventory.protocol.commands import (
     Adjust,
-    Command,
     Kind,
     LineRow,
     Metadata,
     Operation,
     PutItem,
 )
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.hashes import payload_hash
-from distinv.inventory.protocol.history import Effect, KeyUse
-from distinv.inventory.protocol.outcomes import Accepted, CountRow
+from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rejections import Reason, reason_of
 
@@ -363,7 +364,7 @@ class BatchImport(Import):
                 if self._backend.is_partitioned:
                     raise  # Reading the earlier command needs a single cluster.
                 if not await send_in_parts(self, rest, used):
-                    self._reconcile(batch, await self._effects_at(used.original_seq))
+                    self._reconcile(batch, await self._earlier_command(used))
                 return
             except (Rejected, NotFound, InvalidRequest) as error:
                 retry = await self._handle_rejection(rest, error)
@@ -431,9 +432,9 @@ class BatchImport(Import):
         """Return whether an earlier run has used the batch's key for `mark_split`."""
         if self.kind.name not in ("set", "count"):
             return False
-        effects = await self._effects_at(used.original_seq)
+        first = (await self._earlier_command(used)).effects[0]
         # A row of a stock list can have the same reason as the no-op.
-        return effects[0].about.reason == SPLIT and effects[0].kind != Kind.SET_ON_HAND
+        return first.about.reason == SPLIT and first.kind != Kind.SET_ON_HAND
 
     async def send_halves(self, batch: Batch) -> None:
         await self._send_parts(batch.stable_halves())
@@ -491,20 +492,22 @@ class BatchImport(Import):
 
     # --- reruns ---------------------------------------------------------------------------------
 
-    async def _effects_at(self, seq: int) -> Sequence[Effect]:
-        """Return the effects of the command for which an earlier run has used a key."""
-        found = await self._backend.query(query_builders.command_at(seq))
-        return effects_of(found.rows[0])
+    async def _earlier_command(self, used: IdempotencyKeyReused) -> PastCommand:
+        """Return the command for which an earlier run has used a key."""
+        command = await read_command(self._backend, used.original_seq)
+        if command is None:
+            raise history_changed()
+        return command
 
-    def _reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
+    def _reconcile(self, batch: Batch, earlier: PastCommand) -> None:
         """Tell from an earlier run's effects whether it skipped rows, or imported another file.
 
         Both make a batch differ from the command that used its key. Only another file must stop the
         import, because its keys do not show which of these rows are booked.
         """
-        affected = _affected_levels(effects)
+        affected = _affected_levels(earlier.effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
-        is_same = bool(sent) and self._is_command_of(evolve(batch, rows=sent), effects)
+        is_same = bool(sent) and self._is_command_of(evolve(batch, rows=sent), earlier)
         # The no-op of `_use_up_key` affects an item, but no location.
         was_no_op = self.kind.name != "items" and not any(location for _, location in affected)
         self._has_id_conflict = not is_same and not was_no_op
@@ -518,11 +521,10 @@ class BatchImport(Import):
         if is_same:
             self.tally.accept({row.line for row in sent}, replayed=True)
 
-    def _is_command_of(self, batch: Batch, effects: Sequence[Effect]) -> bool:
-        """Return whether the effects came from this batch, in either order that `send` tries."""
-        (key_use,) = [effect.subject for effect in effects if isinstance(effect.subject, KeyUse)]
+    def _is_command_of(self, batch: Batch, earlier: PastCommand) -> bool:
+        """Return whether a command came from this batch, in either order that `send` tries."""
         return any(
-            key_use.hash == payload_hash(Command(self._command(variant).operations))
+            earlier.was_sent_as(self._command(variant).operations)
             for variant in (batch, batch.increases_first())
         )
 
@@ -537,7 +539,7 @@ class BatchImport(Import):
             self.tally.reject(row.line, IdempotencyKeyReused.code, message)
 
 
-def _affected_levels(effects: Iterable[Effect]) -> set[Key]:
+def _affected_levels(effects: Iterable[PastEffect]) -> set[Key]:
     """Return the levels that a command changed or counted. A saved item has the location "".
 
     The history has no line numbers, so a rerun tells by these levels which rows were sent.
@@ -547,8 +549,7 @@ def _affected_levels(effects: Iterable[Effect]) -> set[Key]:
         if effect.item is not None:
             levels.add((effect.item.sku, ""))
         levels.update((line.sku, line.location) for line in effect.lines)
-        if isinstance(effect.subject, CountRow):
-            stocktake = effect.subject
+        if (stocktake := effect.stocktake) is not None:
             levels.update((line.sku, stocktake.location) for line in stocktake.lines)
     return levels
 

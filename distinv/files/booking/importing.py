@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message, text_of
 from distinv.api.backend import Backend
 from distinv.api.open_orders import Obstacle
+from distinv.api.query_builders import UnknownNames
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.reimport import has_begun, id_after_undos, still_booked
 from distinv.files.booking.rejected_lines import write_rejected
@@ -30,7 +31,6 @@ from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
-from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
 from distinv.model import Count, ImportReport, LevelChange, Location, Shortage
@@ -274,7 +274,7 @@ class Import(ABC):
 
     # --- outcomes -------------------------------------------------------------------------------
 
-    def reject_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
+    def reject_unknown(self, unknown: UnknownNames, rows: Iterable[ImportRow]) -> None:
         """Reject the rows whose item or location was deleted or discontinued during the import."""
         deleted_skus = frozenset(unknown.skus)
         deleted_locations = frozenset(unknown.locations)

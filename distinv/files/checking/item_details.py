@@ -13,8 +13,9 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from distinv._util.messages import Message, join_messages, text_of
-from distinv.api import calls, query_builders
+from distinv.api import calls
 from distinv.api.backend import Backend
+from distinv.api.history.features import Feature, supports
 from distinv.api.reorder_points import reorder_point_pages
 from distinv.errors import (
     AnswerNeeded,
@@ -255,9 +256,7 @@ class ItemDetails:
     async def _preview_barcodes(self, backend: Backend) -> None:
         """Describe how the barcodes differ from the catalog, or drop them for an old server."""
         await scan_items(backend, self._compare)
-        try:
-            await backend.query(query_builders.find_items("0"))  # Old servers lack this query.
-        except (InvalidRequest, VersionMismatch):
+        if not supports(backend, Feature.BARCODES):
             self._drop_barcodes()
             return
         changed = len(self.barcodes) - self._unchanged

@@ -11,7 +11,6 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Iterable
-from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from typing import Any, NamedTuple
@@ -20,11 +19,12 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
+from distinv.api.history.entries import ledger_as_booked
+from distinv.api.history.features import Feature, supports
 from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.api.history.reading import (
     read_command,
 )
-from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.booking.marks import (
     ORDER_KEY,
     Sender,
@@ -126,7 +126,7 @@ class OrderLedger:
 
     async def _recent_number_forms(self) -> list[_NumberForm]:
         """Find the usual spellings of order numbers, so that only those need to be looked up."""
-        latest = query_builders.ledger_as_booked(limit=_RECENT_ENTRIES, newest_first=True)
+        latest = ledger_as_booked(limit=_RECENT_ENTRIES, newest_first=True)
         forms: Counter[_NumberForm] = Counter()
         for entry in await self._backend.query(latest):
             number = _NUMBER.fullmatch(entry.reference or "")
@@ -152,7 +152,7 @@ class OrderLedger:
         """Scan the ledger if that is cheaper than looking up each reference."""
         pages_left = len(references) // LOOKUPS_PER_PAGE
         if pages_left and command_count <= pages_left * LIMITS.page_rows:
-            async for page in self._pages(query_builders.ledger_as_booked):
+            async for page in self._pages(ledger_as_booked):
                 await self._add([entry for entry in page if entry.reference in references])
                 if page.next is None:
                     await self._load_undos()
@@ -168,12 +168,13 @@ class OrderLedger:
         states = [None] if self.has_archive else _OPEN
         listing = query_builders.list_reservations
         for state in states:
-            with suppress(InvalidRequest, VersionMismatch):  # Older servers have no backorders.
-                async for page in self._pages(listing, state=state, **filters):
-                    for reservation in page:
-                        if reservation.reference in references:
-                            by_id = self.reservations.setdefault(reservation.reference, {})
-                            by_id[reservation.id] = reservation
+            if state == "waiting" and not supports(self._backend, Feature.BACKORDERS):
+                continue
+            async for page in self._pages(listing, state=state, **filters):
+                for reservation in page:
+                    if reservation.reference in references:
+                        by_id = self.reservations.setdefault(reservation.reference, {})
+                        by_id[reservation.id] = reservation
 
     async def load_reversals(self, sales: Iterable[tuple[int, str]]) -> None:
         """Find the reversals, under any reference, of the sales with these seqs and SKUs."""
@@ -198,7 +199,7 @@ class OrderLedger:
         """Read the reversals among some ledger entries from the history, to learn their targets."""
         if self._backend.is_partitioned:
             return
-        async for page in self._pages(query_builders.ledger_as_booked, **filters):
+        async for page in self._pages(ledger_as_booked, **filters):
             for entry in page:
                 if entry.kind == "reverse" and filters.get("reference") in (None, entry.reference):
                     await self._read_command(entry.seq)
@@ -211,7 +212,7 @@ class OrderLedger:
             if self.reservations.pop(reference, None):
                 await self._load_reservations([reference], reference=reference)
             self._entries.pop(reference, None)
-            async for page in self._pages(query_builders.ledger_as_booked, reference=reference):
+            async for page in self._pages(ledger_as_booked, reference=reference):
                 await self._add([entry for entry in page if entry.reference == reference])
         await self._load_undos()
 

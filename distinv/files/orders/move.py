@@ -20,6 +20,7 @@ from typing import NamedTuple
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.files.booking.marks import looks_marked
 from distinv.files.booking.moved_stock import end_of_ledger, was_moved
 from distinv.files.booking.senders import Senders
@@ -27,10 +28,8 @@ from distinv.files.orders.order import Order
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
-from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.model import LedgerEntry, Page
 
-_SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 _NUMBER = re.compile(r"[0-9]{1,100}")
 _STEP_MAX = 100
 """Largest usual step between serial numbers. An export may omit most of a shop's orders."""
@@ -147,7 +146,7 @@ class Move:
         """Record an entry's number if an import of orders has sold it."""
         if not entry.reference or not entry.note or not looks_marked(entry.note):
             return
-        if entry.kind not in _SALES:
+        if entry.kind not in SALE_ENTRY_KINDS:
             return  # A return can have the number of a sale before the move.
         sender = await senders.of(entry)
         if not sender.writes_marks:

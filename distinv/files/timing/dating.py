@@ -10,6 +10,7 @@ from time import tzname
 from distinv._util.messages import Message, text_of
 from distinv._util.times import DAY_END as LAST_INSTANT
 from distinv._util.times import UnclearTime, parse_time
+from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
 from distinv.files.questions import asking
 from distinv.files.reading.cell_formats import is_blank, is_total
@@ -20,7 +21,6 @@ from distinv.files.timing.choices import DAY_END, MONTH_FIRST, USE, Choice, answ
 from distinv.files.timing.columns import TimeColumn, time_columns
 from distinv.files.timing.lines import WrittenTimes
 from distinv.files.timing.spellings import read_time, tidied
-from distinv.inventory.protocol.history import COUNT
 from distinv.layout import IGNORE
 from distinv.model import Question
 

@@ -11,16 +11,12 @@ from functools import partial
 
 from attrs import define
 
-from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest
+from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
 from distinv.files.timing.spellings import Period
-from distinv.inventory.protocol.history import COUNT
-from distinv.inventory.protocol.queries import LatestCountRow
-from distinv.inventory.protocol.rules import LIMITS
 
 _VARIANCES_MAX = 20
 """The number of counts whose variance is looked up, since each needs a query."""
@@ -30,7 +26,7 @@ _VARIANCES_MAX = 20
 class _EarlyLevel:
     """The rows of one level that may have happened before its count."""
 
-    count: LatestCountRow
+    count: LatestCount
     row: ImportRow
     period: Period
     """The earliest of the rows, and its time."""
@@ -64,18 +60,18 @@ class MovementCheck:
         """`rows` yields the rows to be booked, each with its signed change of the stock."""
         self._backend = backend
         self._rows = rows
-        self._counts: dict[Key, LatestCountRow] = {}
+        self._counts: dict[Key, LatestCount] = {}
 
-    async def prepare(self) -> bool:
-        """Look up the counts, and return whether there are any. Raises VersionMismatch.
+    async def prepare(self) -> bool | None:
+        """Look up the counts, and return whether there are any, or None if the server cannot tell.
 
         Without a count, a movement gives the same stock at any time, so the dates need not be read.
         """
         keys = await self._backend.run_blocking(lambda: sorted(set(map(key_of, self._rows()))))
-        for start in range(0, len(keys), LIMITS.page_rows):
-            query = query_builders.latest_counts(keys[start : start + LIMITS.page_rows])
-            for count in (await self._backend.query(query)).rows:
-                self._counts[count.sku, count.location] = count
+        counts = await latest_counts(self._backend, keys)
+        if counts is None:
+            return None
+        self._counts = counts
         return bool(self._counts)
 
     async def doubt(self, times: LineTimes, end_us: int) -> Doubt | None:
@@ -97,7 +93,7 @@ class MovementCheck:
         explained = []
         without_variance = 0  # Such a count found the goods where the books had them.
         for level in sample:
-            variance = await self._variance_of(level.count)
+            variance = await level.count.variance(self._backend)
             if level.period.end_us <= level.count.time_us:
                 earlier.append(level)
                 if level.may_be_in(variance):
@@ -138,18 +134,3 @@ class MovementCheck:
                 level.period = period
         changed = [level for level in levels.values() if level.moved]
         return sorted(changed, key=lambda level: level.period)
-
-    async def _variance_of(self, count: LatestCountRow) -> int | None:
-        """Return the change that a count made or will make, or None if it is archived or lost."""
-        if count.variance is not None:
-            return count.variance
-        seq = count.applied_seq
-        query = query_builders.ledger(sku=count.sku, location=count.location, since=seq, until=seq)
-        try:
-            entries = await self._backend.query(query)
-        except InvalidRequest:
-            return None
-        deltas = [
-            entry.delta for entry in entries if entry.kind == "apply_count" or entry.reason == COUNT
-        ]
-        return sum(deltas) if deltas else None

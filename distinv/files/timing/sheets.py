@@ -16,12 +16,12 @@ from attrs import define
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.history.names import COUNT
 from distinv.errors import NotFound
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
 from distinv.files.timing.spellings import Period
-from distinv.inventory.protocol.history import COUNT
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LedgerEntry, datetime_of
 

@@ -28,7 +28,6 @@ from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
@@ -176,10 +175,8 @@ async def _check_movements(
     backend: Backend, table: Table, columns: list[TimeColumn], check: MovementCheck
 ) -> None:
     """Ask or warn if a count may already contain the lines, whose goods would then move twice."""
-    try:
-        has_counts = await check.prepare()
-    except (VersionMismatch, InvalidRequest):
-        # Servers before release 0.5 lack the query. Releases 0.3 and 0.4 call it invalid.
+    has_counts = await check.prepare()
+    if has_counts is None:
         _warn(table, _unchecked(columns[0]))
         return
     if has_counts:

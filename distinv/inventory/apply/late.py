@@ -14,19 +14,16 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TypeAlias
 
-from distinv.config import SECOND
 from distinv.inventory.apply.stocktake_rows import expecting_more, revise_open_lines
 from distinv.inventory.apply.transaction import Transaction, check_overflow, on_hand_shifts
 from distinv.inventory.protocol.commands import Kind, Metadata
 from distinv.inventory.protocol.history import LastCount, Subject
 from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.rules import GRACE_US
 from distinv.inventory.state.cells import LevelCell
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.tables import Shift
 from distinv.wire.versions import Since
-
-GRACE_US = 300 * SECOND
-"""A movement that is younger than this is never late, so that a slow clock cannot hide a sale."""
 
 Precedes: TypeAlias = Callable[[LevelCell, LastCount | CountLineRow], bool]
 """Tells whether a movement at a level happened before an applied count or an open line."""

@@ -18,7 +18,7 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.inventory.apply.landmarks import Landmarks, states_that_goods_moved
-from distinv.inventory.apply.late import GRACE_US, late_time
+from distinv.inventory.apply.late import late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import step_of
 from distinv.inventory.protocol.commands import Kind
@@ -38,6 +38,7 @@ from distinv.inventory.protocol.history import (
 )
 from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.protocol.rules import GRACE_US
 from distinv.inventory.state.cells import LevelCell, LevelKey
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import Row

@@ -7,10 +7,12 @@ tools cannot store.
 
 from __future__ import annotations
 
-from distinv.config import Limits
+from distinv.config import SECOND, Limits
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.rejections import Reason, error_of
 
+GRACE_US = 300 * SECOND
+"""A movement that is younger than this is never late, so that a slow clock cannot hide a sale."""
 LIMITS = Limits()
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from zlib import crc32
 
 from distinv._util.times import parse_time
+from distinv.api.history.features import Feature
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
 from distinv.model import Count, CountLine, Item, datetime_of
@@ -16,7 +17,6 @@ from distinv.web.page import queued
 from distinv.web.page.language import FormError
 from distinv.web.page.queued_counts import SCAN, TOTAL, QueuedCount, dated_line
 from distinv.web.page.visit import Visit
-from distinv.wire.versions import Since
 
 _CLOCK_AHEAD = timedelta(minutes=5)
 """A typed time may lie this far in the future, because the visitor's clock may be ahead."""
@@ -40,7 +40,7 @@ def typed_time(visit: Visit) -> datetime | None:
     text = typed_text(visit)
     if not text:
         return None
-    if visit.has_server_before(Since.ONE_COUNT_RULE):
+    if visit.has_server_before(Feature.DATED_COUNTS):
         raise FormError(_("The servers need an upgrade to accept the time of a count."))
     with suppress(ValueError):
         time = parse_time(text)
@@ -122,7 +122,7 @@ async def _record(
         is_needed = await entry.check()
         if not is_needed:
             return
-    if visit.has_server_before(Since.ONE_COUNT_RULE):
+    if visit.has_server_before(Feature.DATED_COUNTS):
         if may_be_overtaken:
             await _check_unmoved(visit, number, sku, earliest, is_total=is_total)
         await record()
@@ -185,7 +185,7 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
     _ = visit.language
     client = visit.client
     sku = line.sku
-    if not visit.has_server_before(Since.ONE_COUNT_RULE):
+    if not visit.has_server_before(Feature.DATED_COUNTS):
         dated = await dated_line(visit, count.id, sku)
         time = datetime_of(dated.time_us) if dated else None
         (new,) = await client.record_count(count.id, {sku: line.counted - 1}, occurred_at=time)

@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
+from distinv.api.history.features import Feature
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
 from distinv.web.page.language import FormError
@@ -21,7 +22,6 @@ from distinv.web.page.listing import (
     sku_filter,
 )
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
-from distinv.wire.versions import Since
 
 _LINES = 100
 _OPEN: tuple[ReservationState, ...] = ("held", "committed", "waiting")
@@ -171,7 +171,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                 )
             except InvalidRequest:
                 # Servers before protocol 3 know no backorders.
-                if state != "waiting" or not visit.has_server_before(Since.ORDERS):
+                if state != "waiting" or not visit.has_server_before(Feature.BACKORDERS):
                     raise
             else:
                 pages.append(page)

@@ -15,13 +15,10 @@ from datetime import datetime, timedelta
 from attrs import evolve, frozen
 
 from distinv.api.backend import backend_of
-from distinv.api.query_builders import PreparedQuery
-from distinv.client.client import InventoryClient
+from distinv.api.history.counts import dated_lines
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
-from distinv.inventory.apply.late import GRACE_US
-from distinv.inventory.protocol.outcomes import CountLineRow
-from distinv.inventory.protocol.queries import CountsQuery
+from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import LedgerEntry, Receipt, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page.language import FormError
@@ -82,13 +79,6 @@ def too_old(visit: Visit) -> FormError:
 
 def has_waited(visit: Visit, time: datetime) -> bool:
     return visit.now() - time > SAME_MOMENT
-
-
-async def dated_lines(client: InventoryClient, number: int) -> tuple[CountLineRow, ...]:
-    """Return the lines of a stocktake with their seqs and times, which a `CountLine` omits."""
-    query: PreparedQuery[tuple[CountLineRow, ...]]
-    query = PreparedQuery(CountsQuery(number), lambda answer: answer.counts[0].lines)
-    return await backend_of(client).query(query)
 
 
 @frozen
@@ -169,7 +159,7 @@ class QueuedMovement:
         """Return the seqs of one stocktake's lines that saw the goods after they had moved."""
         return [
             line.seq
-            for line in await dated_lines(self._visit.client, number)
+            for line in await dated_lines(backend_of(self._visit.client), number)
             if line.sku in self._skus and datetime_of(line.time_us) > self._time
         ]
 

@@ -11,21 +11,25 @@ from datetime import datetime
 from attrs import frozen
 
 from distinv.api.backend import backend_of
-from distinv.api.query_builders import command_at, history
-from distinv.inventory.protocol.commands import Kind
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import Effect
-from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
+from distinv.api.history.commands import PastEffect
+from distinv.api.history.counts import dated_lines
+from distinv.api.history.features import Feature
+from distinv.api.history.names import Kind
+from distinv.api.history.reading import (
+    archived_to,
+    command_pages,
+    latest_seq,
+    read_command,
+)
+from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.model import datetime_of
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
-from distinv.wire.versions import Since
 
 # The reasons of the page's commands. The history does not otherwise tell adding from replacing.
 SCAN = "scan"
 TOTAL = "total"
-_HISTORY_ROWS = 1_000
 
 
 class Overlap(FormError):
@@ -53,9 +57,9 @@ class _Origin:
 
 
 async def dated_line(visit: Visit, number: int, sku: str) -> CountLineRow | None:
-    """Return an item's line if it has a time. A line of protocol 2 has neither a seq nor a time."""
-    lines = await queued.dated_lines(visit.client, number)
-    return next((line for line in lines if line.sku == sku and line.seq), None)
+    """Return an item's line if it has a time."""
+    lines = await dated_lines(backend_of(visit.client), number)
+    return next((line for line in lines if line.sku == sku), None)
 
 
 @frozen
@@ -79,7 +83,7 @@ class QueuedCount:
         if line is None:
             return True
         await self._check_age(line)
-        if visit.has_server_before(Since.ONE_COUNT_RULE):
+        if visit.has_server_before(Feature.DATED_COUNTS):
             return True  # Their lines have the time of arrival, so every line would seem newer.
         after = self._earliest + queued.SAME_MOMENT
         if datetime_of(line.time_us) > after:
@@ -153,19 +157,18 @@ class QueuedCount:
 
     async def _origin_of(self, line: CountLineRow) -> _Origin | None:
         """Read the command at the line's seq. Returns None if it is archived or lost."""
-        page = await backend_of(self._visit.client).query(command_at(line.seq))
-        if not page.rows or page.rows[0].seq != line.seq:
+        command = await read_command(backend_of(self._visit.client), line.seq)
+        if command is None:
             return None
-        row = page.rows[0]
-        for effect in effects_of(row):
+        for effect in command.effects:
             recorded = self._line_in(effect)
             if recorded is None:
                 continue
             reason = effect.about.reason
-            is_back_dated = recorded.time_us < row.time_us
+            is_back_dated = recorded.time_us < command.time_us
             is_first_scan = reason == SCAN and recorded.counted == 1
             began_line = reason == TOTAL or is_first_scan or not is_back_dated
-            return _Origin(reason, datetime_of(row.time_us), recorded.counted, began_line)
+            return _Origin(reason, datetime_of(command.time_us), recorded.counted, began_line)
         return None
 
     async def _has_scans_after(self, line: CountLineRow, time: datetime) -> bool:
@@ -178,29 +181,28 @@ class QueuedCount:
         if origin is not None and origin.began_line:
             if origin.counted == line.counted:
                 return False
-            position = (line.seq, 0)
+            after_seq = line.seq
         else:
             earlier = await client.ledger(until=time, newest_first=True, limit=1)
-            position = (earlier.items[0].seq if earlier.items else line.seq, 0)
-        while True:
-            page = await backend_of(client).query(history(position, _HISTORY_ROWS))
-            for row in page.rows:
-                for effect in effects_of(row):
+            after_seq = earlier.items[0].seq if earlier.items else line.seq
+        backend = backend_of(client)
+        after_seq = max(after_seq, await archived_to(backend))
+        async for page in command_pages(backend, after_seq, await latest_seq(backend)):
+            for command in page:
+                for effect in command.effects:
                     recorded = self._line_in(effect)
                     if recorded is None:
                         continue
-                    if datetime_of(effect.about.occurred_at_us or row.time_us) > time:
+                    if datetime_of(effect.about.occurred_at_us or command.time_us) > time:
                         return True
                     if recorded.seq == line.seq and recorded.counted == line.counted:
                         return False
-            if not page.rows or page.rows[-1].seq >= page.seq:
-                return False
-            position = page.end
+        return False
 
-    def _line_in(self, effect: Effect) -> CountLineRow | None:
+    def _line_in(self, effect: PastEffect) -> CountLineRow | None:
         """Return the entry's line as an effect left it, or None if the effect did not record it."""
-        count = effect.subject
-        if effect.kind != Kind.RECORD_COUNT or not isinstance(count, CountRow):
+        count = effect.stocktake
+        if effect.kind != Kind.RECORD_COUNT or count is None:
             return None
         if count.id != self._number:
             return None

@@ -16,6 +16,9 @@ import anyio.to_thread
 from distinv._util.messages import text_of
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
+from distinv.api.history.reading import (
+    latest_seq,
+)
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
 from distinv.model import ImportReport
@@ -69,7 +72,7 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     backend = backend_of(visit.client)
     if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
         # An earlier upload of this file has the same id, and Undo must not reach its commands.
-        upload.booked_after = (await backend.query(query_builders.history(None, 1))).end[0]
+        upload.booked_after = await latest_seq(backend)
     upload.state = "begun"
     try:
         report = await _import(visit, upload, dry_run=False)

@@ -21,11 +21,11 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from distinv import errors
 from distinv._util.messages import text_of, translate
 from distinv.api.backend import backend_of
+from distinv.api.history.features import Feature, all_support
 from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
-from distinv.entry import NodeId
 from distinv.http_errors import detail_of, status_of
 from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.inventory.protocol.rejections import Reason, reason_of
@@ -176,11 +176,8 @@ class Visit:
         rights = ("count", "sell") if booking.is_sale else ("count",)
         return any(self.may(right, booking.locations) for right in rights)
 
-    def has_server_before(self, protocol: int) -> bool:
-        endpoint = backend_of(self.client).endpoint
-        return endpoint is not None and any(
-            0 < endpoint.protocol_of(NodeId(each.node)) < protocol for each in self.client.servers
-        )
+    def has_server_before(self, feature: Feature) -> bool:
+        return not all_support(backend_of(self.client), feature)
 
     def locations(self) -> list[str]:
         """Return the locations where the visitor may change stock."""

@@ -1,0 +1,71 @@
+"""Ledger entries as they were booked: with their own references, and in the units of that time."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+from msgspec.structs import replace
+
+from distinv.api import paging, query_builders
+from distinv.api.arguments import Timeout
+from distinv.api.backend import Backend
+from distinv.api.query_builders import PreparedQuery
+from distinv.api.values import ledger_entries_of
+from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery, LedgerPage, Measure
+from distinv.model import Item, LedgerEntry, Page
+
+
+def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
+    """Like `ledger`, but without facts. An entry that only inherits a reference shows none."""
+
+    def read(page: LedgerPage) -> Page[LedgerEntry]:
+        return Page(ledger_entries_of(page.entries, ()), page.next, page.seq, page.archived_to)
+
+    return replace(query_builders.ledger(**filters), read=read)
+
+
+async def items_at_booking(
+    backend: Backend, entries: Sequence[LedgerEntry], items: Mapping[str, Item], timeout: Timeout
+) -> list[Item]:
+    """Return each entry's item, with its current name, and with the entry's unit and scale.
+
+    `items` has the current items, and a deleted one with the version 0. A query is needed only if
+    an item has changed since. A server older than release 0.5 leaves the current units.
+    """
+    doubtful = [entry for entry in entries if _has_changed(items[entry.sku], entry.seq)]
+    measures = iter(await _former_measures(backend, doubtful, timeout))
+    former_item = cache(Item)
+    booked = []
+    for entry in entries:
+        item = items[entry.sku]
+        if _has_changed(item, entry.seq) and (measure := next(measures, None)):
+            item = former_item(item.sku, item.name, *measure)
+        booked.append(item)
+    return booked
+
+
+def _has_changed(item: Item, seq: int) -> bool:
+    is_deleted = not item.version
+    return is_deleted or item.version >= seq
+
+
+async def _former_measures(
+    backend: Backend, entries: list[LedgerEntry], timeout: Timeout
+) -> list[Measure | None]:
+    """Return an element for each entry. The list ends early at a server older than release 0.5."""
+    keys = [
+        EntryKey(entry.seq, entry.sku, entry.location, entry.delta, entry.on_hand_after)
+        for entry in entries
+    ]
+    measures: list[Measure | None] = []
+    with suppress(InvalidRequest, VersionMismatch):
+        for start in range(0, len(keys), paging.PAGE_ROWS):
+            query = FormerUnitsQuery(tuple(keys[start : start + paging.PAGE_ROWS]))
+            measures += await backend.query(
+                PreparedQuery(query, lambda answer: answer.measures, {"timeout": timeout})
+            )
+    return measures
