@@ -105,9 +105,9 @@ distinv/core/pacing.py
 
 distinv/files/booking/marks.py
  1. Only the importer's own commands have marks.
-    inventory/test_import_marks.py::test_note_of_a_return_does_not_restock_it_twice
+    files/test_import_marks.py::test_note_of_a_return_does_not_restock_it_twice
  2. A row's text is never read as a fact.
-    inventory/test_import_marks.py::test_note_does_not_give_an_order_a_day
+    files/test_import_marks.py::test_note_does_not_give_an_order_a_day
 
 distinv/inventory/database/table.py
  1. A read returns exactly the written rows, or raises StoreDamaged.

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import anyio
 import pytest
-from test_import_count_rule import SKUS, Shop, at
+from support.counting_shop import SKUS, Shop, at
 
 from distinv import (
     IdempotencyKeyReused,

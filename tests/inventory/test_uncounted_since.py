@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from test_import_count_rule import at, shop  # noqa: F401
+from support.counting_shop import Shop, at
 
 from distinv import InvalidRequest, InventoryStore, VersionMismatch
 from distinv.api import calls, query_builders
@@ -13,7 +13,11 @@ from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.state import recent_counts
 
-# ruff: noqa: F811
+
+@pytest.fixture
+def shop(tmp_path):
+    with Shop(tmp_path) as store:
+        yield store
 
 
 def stocktake(shop, skus, hour=10, location="main"):

@@ -3,45 +3,20 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime
 from random import Random
 
 import pytest
+from support.counting_shop import SKUS, Shop, at
 
-from distinv import InventoryStore, Limits, Refused, calls
+from distinv import Limits, Refused, calls
 from distinv.credentials import make_claims
 from distinv.inventory.apply import timeline
 
-SKUS = "ABCDEFGH"
 SHEET = "sku,on_hand,reason,occurred_at"
 RETURNS = "reference,sku,quantity,returned_quantity"
 
 
-def at(hour):
-    return datetime(2026, 3, 1, hour, tzinfo=UTC)
-
-
 NINE, TEN = at(9).isoformat(), at(10).isoformat()
-
-
-class Shop(InventoryStore):
-    """Has received 30 of each item at 6:00. It is now 20:00."""
-
-    def __init__(self, folder, limits=None):
-        self.file, self.hour = folder / "file.csv", 6
-        super().__init__(clock=lambda: int(at(self.hour).timestamp() * 1e6), limits=limits)
-        self.execute([*map(calls.put_item, SKUS), calls.receive(dict.fromkeys(SKUS, 30))])
-        self.hour = 20
-
-    def load(self, kind, *rows, **options):
-        self.file.write_text("\n".join(rows))
-        return self.import_file(self.file, kind=kind, **options)
-
-    def stock(self, skus="A"):
-        return [self.level(sku).on_hand for sku in skus]
-
-    def count(self, quantity, **options):
-        return self.set_on_hand("A", quantity, force=True, reason="count", **options)
 
 
 @pytest.fixture

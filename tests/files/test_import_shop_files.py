@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore
+from support.checked_store import CheckedStore
 from support.prepared_stores import prepared
 
 from distinv.errors import InvalidRequest

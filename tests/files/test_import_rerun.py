@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore
+from support.checked_store import CheckedStore
 
 from distinv.errors import InvalidRequest
 from distinv.files.booking import batches

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 import anyio
 import pytest
-from inventory_kit import DAY_US, Clock, intercept
+from support.checked_store import DAY_US, Clock, intercept
 
 from distinv import (
     AlreadyExists,

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore, intercept
+from support.checked_store import CheckedStore, intercept
 
 from distinv.api.calls import Call, put_item, put_location
 from distinv.errors import InvalidRequest, Unavailable

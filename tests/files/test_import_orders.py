@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from inventory_kit import Clock, intercept
+from support.checked_store import Clock, intercept
 from support.sweeps import sweep
 
 from distinv import ImportReport, InventoryStore, StatusCount, calls

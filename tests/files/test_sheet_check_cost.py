@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from test_import_count_rule import NINE, Shop, at
+from support.counting_shop import Shop, at
+from test_import_count_rule import NINE
 
 from distinv import AnswerNeeded, calls
 from distinv.api import paging
