@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import inspect
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
+LOGGER = logging.getLogger("distinv.client")
 collector: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
 _METHOD_PACKAGES = ("distinv.api", "distinv.methods", "distinv.store")
 
@@ -17,6 +19,15 @@ def frames_to_caller() -> int:
     while frame is not None and frame.f_globals.get("__package__") in _METHOD_PACKAGES:
         level, frame = level + 1, frame.f_back
     return level
+
+
+def warn_caller(message: str) -> None:
+    """Log a warning, or collect it if the caller is remote."""
+    warnings = collector.get()
+    if warnings is None:
+        LOGGER.warning("%s", message)
+    else:
+        warnings.append(message.encode("ascii", "backslashreplace").decode())  # For an HTTP header.
 
 
 @contextmanager

@@ -28,7 +28,7 @@ from distinv.api.builders.catalog import *  # noqa: F403
 from distinv.api.builders.reservations import *  # noqa: F403
 from distinv.api.builders.stock import *  # noqa: F403
 from distinv.api.builders.stocktakes import *  # noqa: F403
-from distinv.api.corrections import warn_if_not_restocked
+from distinv.api.corrections import warn_of_doubtful_corrections
 from distinv.api.count_sheets import is_sheet, record_sheet
 from distinv.api.ended_reservations import warn_if_ended, warn_of_ended_receipt
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, concerns_holds, send_observed
@@ -129,7 +129,7 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
         raise
     if isinstance(value, Receipt):
         if value.already_counted:
-            await warn_if_not_restocked(backend, call, value)
+            await warn_of_doubtful_corrections(backend, call, value)
         if value.replayed:
             await warn_of_ended_receipt(backend, call.operations, value, timeout)
     if isinstance(value, (Reservation, Count)) and value.replayed:

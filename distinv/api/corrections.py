@@ -1,77 +1,125 @@
-"""The warning for a sale that was reversed without a reason, and not restocked.
+"""The warnings for a reversal that was taken for a correction, although goods may have moved.
 
-A plain `reverse` is a correction, so it leaves a level alone that has been counted since the sale.
-If the caller meant a return, the goods are then on the shelf, but missing from the stock.
+A correction leaves a level alone that has been counted since the mistake. If the caller meant a
+customer's return, the goods are then missing from the stock. If the caller meant a return to a
+supplier, they stay on sale.
 """
 
 from __future__ import annotations
 
-import logging
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
-from distinv.errors import DistinvError
-from distinv.inventory.protocol.commands import Reverse
+from distinv.api.caller_warnings import warn_caller
+from distinv.errors import DistinvError, InvalidRequest
+from distinv.inventory.protocol import causes, reasons
+from distinv.inventory.protocol.commands import NeverLate, Reverse, ReverseLines
 from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
-from distinv.model import Receipt
+from distinv.model import LedgerEntry, Receipt
 
-LOGGER = logging.getLogger("distinv.client")
 SALES = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)
 _SKUS_NAMED_MAX = 5
 
+_NOT_RESTOCKED = (
+    "reversing seq {seq} did not restock {skus}, because the stock has been counted since the "
+    'sale; if the goods came back, call {start_of_call}, reason="returned"), or pass '
+    "--reason returned on the command line"
+)
+_NOT_REMOVED = (
+    "reversing seq {seq} did not remove {skus}, because the stock has been counted since the "
+    "delivery; if the goods went back to the supplier after the count, undo this command by "
+    'reversing seq {own_seq}, and remove them with adjust and the reason "returned"'
+)
 
-class _Reversed(NamedTuple):
-    """The part of a reversed command that the warning is about."""
 
-    sold_skus: set[str]
-    """The SKUs that the command sold, or may have sold, and that were not restocked."""
-    is_only_sale: bool
-    """Whether the command moved no other stock, as far as is known."""
+class _Original(NamedTuple):
+    """The movements of a reversed command, as far as they could be read."""
+
+    entries: list[LedgerEntry]
+    is_complete: bool
+
+    def skus_among(self, skus: set[str], matches: Callable[[LedgerEntry], bool]) -> set[str]:
+        """Return those of the SKUs that have a matching entry. If in doubt, return all."""
+        matching = {entry.sku for entry in self.entries if matches(entry)}
+        if self.entries and not matching:
+            return set()  # The command is of another kind.
+        if self.is_complete:
+            return skus & matching
+        return skus
 
 
-async def warn_if_not_restocked(backend: Backend, call: Call[Any], receipt: Receipt) -> None:
-    """Log each plain `reverse` of a sale whose goods a count has kept out of the stock."""
+async def warn_of_doubtful_corrections(backend: Backend, call: Call[Any], receipt: Receipt) -> None:
+    """Warn of each reversal that is a correction only by default, and that a count has absorbed."""
     kept_out = {line.sku for line in receipt.already_counted if line.quantity > 0}
-    if not kept_out:
-        return
+    kept_in = {line.sku for line in receipt.already_counted if line.quantity < 0}
     for operation in call.operations:
-        if not isinstance(operation, Reverse) or operation.about.reason:
+        if not isinstance(operation, Reverse | ReverseLines):
             continue
-        command = await _look_up(backend, operation.seq, kept_out)
-        if command.sold_skus:
-            # Another `reverse` is the right advice only if it would return nothing but the sale.
-            can_repeat = command.is_only_sale and len(call.operations) == 1
-            _warn(operation.seq, command.sold_skus, can_repeat=can_repeat)
+        if kept_out and isinstance(operation, Reverse) and not operation.about.reason:
+            await _check_sale(backend, operation.seq, kept_out, is_alone=len(call.operations) == 1)
+        if kept_in and not _is_explicit(operation):
+            await _check_delivery(backend, operation.seq, kept_in, receipt)
 
 
-async def _look_up(backend: Backend, seq: int, kept_out: set[str]) -> _Reversed:
-    """Find out which of the SKUs in `kept_out` the command at `seq` sold. If in doubt, all."""
+def _is_explicit(operation: Reverse | ReverseLines) -> bool:
+    """Return whether the reversal of a delivery says whether goods moved."""
+    about = operation.about
+    meaning = reasons.meaning_of(about.reason)
+    if meaning == reasons.CORRECTION or isinstance(about.occurred, NeverLate):
+        return True
+    if about.occurred is not None:
+        return meaning == reasons.RETURNED
+    # A count absorbs an undated "Returned" only if the servers are too old to understand it.
+    return about.reason == reasons.RETURNED
+
+
+async def _check_sale(backend: Backend, seq: int, kept_out: set[str], *, is_alone: bool) -> None:
+    original = await _look_up(backend, seq, kept_out)
+    skus = original.skus_among(kept_out, _is_sale)
+    if not skus:
+        return
+    # Another `reverse` is the right advice only if it would return nothing but the sale.
+    can_repeat = is_alone and all(map(_is_sale, original.entries))
+    start_of_call = f"reverse({seq}" if can_repeat else "receive(lines"
+    warn_caller(_NOT_RESTOCKED.format(seq=seq, skus=_listed(skus), start_of_call=start_of_call))
+
+
+async def _check_delivery(backend: Backend, seq: int, kept_in: set[str], receipt: Receipt) -> None:
+    original = await _look_up(backend, seq, kept_in)
+    skus = original.skus_among(kept_in, _is_delivery)
+    if skus:
+        warn_caller(_NOT_REMOVED.format(seq=seq, skus=_listed(skus), own_seq=receipt.seq))
+
+
+def _is_sale(entry: LedgerEntry) -> bool:
+    return entry.kind in SALES
+
+
+def _is_delivery(entry: LedgerEntry) -> bool:
+    return entry.kind == "receive" and causes.RECEIVED in entry.breakdown
+
+
+async def _look_up(backend: Backend, seq: int, skus: set[str]) -> _Original:
+    """Read the command at `seq`, of which the entries for `skus` matter."""
+    build = partial(query_builders.ledger, since=seq, until=seq, timeout=1)
     try:
-        page = await backend.query(query_builders.ledger(since=seq, until=seq, timeout=1))
+        try:
+            page = await backend.query(build())
+            is_complete = page.next is None
+        except InvalidRequest:  # A partitioned client needs a SKU to find the seq's partition.
+            page = await backend.query(build(sku=min(skus)))
+            is_complete = page.next is None and len(skus) == 1
     except DistinvError:  # The reversal has been applied, so its call must not fail here.
-        return _Reversed(kept_out, is_only_sale=True)
-    moves = [entry for entry in page if entry.kind != "already_counted"]
-    sold = [entry.sku for entry in moves if entry.kind in SALES]
-    is_only_sale = len(sold) == len(moves)
-    if moves and not sold:
-        return _Reversed(set(), is_only_sale)  # The command was not a sale.
-    if page.next is not None:
-        return _Reversed(kept_out, is_only_sale)  # Later pages may list any of the SKUs.
-    return _Reversed(kept_out.intersection(sold), is_only_sale)
+        return _Original([], is_complete=False)
+    return _Original([entry for entry in page if entry.kind != "already_counted"], is_complete)
 
 
-def _warn(seq: int, skus: set[str], *, can_repeat: bool) -> None:
+def _listed(skus: set[str]) -> str:
     named = ", ".join(map(repr, sorted(skus)[:_SKUS_NAMED_MAX]))
     if len(skus) > _SKUS_NAMED_MAX:
         named += " and more"
-    start_of_call = f"reverse({seq}" if can_repeat else "receive(lines"
-    LOGGER.warning(
-        "reversing seq %d did not restock %s, because the stock has been counted since the "
-        'sale; if the goods came back, call %s, reason="returned"), or pass '
-        "--reason returned on the command line",
-        seq,
-        named,
-        start_of_call,
-    )
+    return named

@@ -7,7 +7,6 @@ sales twice. Only the caller knows which is meant, so the command keeps its effe
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -17,7 +16,7 @@ from weakref import WeakKeyDictionary
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.caller_warnings import collector
+from distinv.api.caller_warnings import collector, warn_caller
 from distinv.config import SECOND
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import (
@@ -32,8 +31,6 @@ from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import CountsQuery
 from distinv.inventory.protocol.reasons import COUNT, meaning_of
 from distinv.model import LedgerEntry, datetime_of
-
-LOGGER = logging.getLogger("distinv.client")
 
 _TRANSIT_US = SECOND
 """A time that is less than this before its command just means "now"."""
@@ -127,7 +124,9 @@ async def warn_of_unused_times(
         elif isinstance(operation, ApplyCount | ApplyCountIfUnchanged) and is_back_dated:
             await _check_applied(backend, operation.count, stated_us, accepted)
         elif operation.kind == Kind.OPEN_COUNT and Kind.RECORD_COUNT not in kinds:
-            _warn(_OPENED)  # The lines come later, so nothing shows yet whether the time matters.
+            warn_caller(
+                _OPENED
+            )  # The lines come later, so nothing shows yet whether the time matters.
     await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
     await _warn_if_moved(backend, added, accepted, _ADDED)
 
@@ -180,7 +179,7 @@ async def _check_applied(backend: Backend, count: int, stated_us: int, accepted:
     try:
         stocktake: CountRow = await backend.query(query)
     except DistinvError:  # The ledger would be just as unreadable, so warn without proof.
-        _warn(_APPLIED_UNCHECKED)
+        warn_caller(_APPLIED_UNCHECKED)
         return
     periods = {
         (line.sku, stocktake.location): _Period(stated_us, line.time_us)
@@ -197,7 +196,7 @@ async def _warn_if_moved(
         return
     sku = await _moved_sku(backend, periods, accepted)
     if sku is not None:
-        _warn(template.format(sku=sku))
+        warn_caller(template.format(sku=sku))
 
 
 def _admit_check(backend: Backend, now_us: int) -> bool:
@@ -212,7 +211,7 @@ def _admit_check(backend: Backend, now_us: int) -> bool:
         return True
     # One warning is enough for a log, but remote callers do not see each other's responses.
     if needed == _CHECKS_PER_MINUTE + 1 or collector.get() is not None:
-        _warn(_UNCHECKED)
+        warn_caller(_UNCHECKED)
     return False
 
 
@@ -245,11 +244,3 @@ def _is_change_in(periods: _Periods, entry: LedgerEntry) -> bool:
         return False
     happened = min(entry.occurred_at or entry.at, entry.at)
     return period.start_us < time_us_of(happened) <= period.end_us
-
-
-def _warn(message: str) -> None:
-    warnings = collector.get()
-    if warnings is None:
-        LOGGER.warning("%s", message)
-    else:
-        warnings.append(message)

@@ -10,7 +10,7 @@ import pytest
 from history_kit import overwrite, receive, reverse, sell
 from test_ledger_facts import booked, ledger, stocked, total, watched
 
-from distinv import calls, to_json
+from distinv import InvalidLocation, calls, to_json
 from distinv.inventory.protocol import reasons
 from distinv.inventory.protocol.outcomes import Accepted
 
@@ -133,3 +133,11 @@ def test_manual_lists_exactly_the_reasons_with_a_meaning():
     section = manual.split("### Reasons\n")[1].split("\n#")[0]
     cells = [line.split("|")[1] for line in section.splitlines() if line.startswith("| `")]
     assert set("".join(cells).split("`")[1::2]) == set(reasons.MEANINGS)
+
+
+def test_write_off_in_a_quarantine_is_advised_to_adjust(shop):
+    shop.transfer({"A": 2}, "main", "quarantine")
+    with pytest.raises(InvalidLocation, match="use adjust") as raised:
+        shop.ship({"A": 2}, location="quarantine", reason="damaged")
+    assert "transfer" not in str(raised.value).lower()
+    shop.adjust({"A": -2}, location="quarantine", reason="damaged")

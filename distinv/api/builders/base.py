@@ -41,7 +41,7 @@ class CommandOptions(TypedDict, total=False):
 
     Attributes:
         reason: Short reason for the change, such as "sold", "returned" or "damaged". At most 64
-            characters.
+            characters. "Reasons" in the manual lists the few that have a meaning.
         reference: Id of the related document, such as an order or an invoice. At most 255
             characters.
         note: Free text of at most 2,000 characters.

@@ -52,6 +52,9 @@ def ship(
 ) -> Call[Receipt]:
     """Remove outgoing units from the stock, for all lines or none.
 
+    The units count as sold, unless the reason is one of the few that mean something else, such as
+    "damaged". Use `adjust` for write-offs and for returns to a supplier.
+
     Args:
         lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
@@ -122,6 +125,9 @@ def adjust(
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Correct the stock by positive or negative quantities.
+
+    An adjustment is never a sale, and its location need not be sellable. Use it to write goods off,
+    or with the reason "returned" to send them back to a supplier.
 
     Args:
         lines: Non-zero changes, as a mapping from SKU to change, a `Line`, or a sequence of lines.
@@ -248,6 +254,10 @@ def reverse(
     other reason for a sale, the goods really move. The default is "returned" for a sale that is
     reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
     leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
+
+    With "correction" or "cancelled", reports lower the sales instead of showing a return. To send a
+    delivery back to its supplier, use `adjust`. Reversing a delivery that has been counted since
+    logs a warning, unless the reason is "correction" or "returned".
 
     An `execute` may have added more of a SKU than it shipped, for example 10 received and 2
     shipped. Unless it was an exchange, `lines` then refer to the 10. Pass the reason "returned" to

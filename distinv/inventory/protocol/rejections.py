@@ -71,7 +71,8 @@ class Reason(IntEnum):
     NOT_SELLABLE = (
         5,
         InvalidLocation,
-        "The location {!r} is not sellable. Transfer the goods to a sellable location first.",
+        "The location {!r} is not sellable. Sell from another location. To write goods off or "
+        "send them back to a supplier, use adjust.",
     )
     LEVEL_OVERFLOW = 6, InvalidQuantity, "{!r} at {!r} would exceed Limits.level_max."
     DISCONTINUED = 7, ItemDiscontinued, "{!r} is discontinued."
