@@ -12,6 +12,7 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
+    python -m benchmarks books --baseline ../old
     python -m benchmarks busy-day --baseline ../old
     python -m benchmarks come-back --commands 200000
     python -m benchmarks long-link
@@ -181,7 +182,7 @@ def make_parser() -> argparse.ArgumentParser:
         metavar="N",
         type=int,
         help="orders in the store (default: 1,000,000; 3,000,000 for long-day; "
-        "20,000 for workers; 30,000 with --quick)",
+        "100,000 for books; 20,000 for workers; 30,000 with --quick)",
     )
     parser.add_argument(
         "--cache", metavar="DIR", type=Path, help="keep the stores in DIR, to build them only once"
@@ -190,8 +191,8 @@ def make_parser() -> argparse.ArgumentParser:
         "--baseline",
         metavar="DIR",
         type=checkout,
-        help="workers, slow-disk, backlog, busy-day: also measure this checkout of distinv 0.3.0 "
-        "or later (0.4.0 for busy-day)",
+        help="workers, slow-disk, backlog, busy-day, books: also measure this checkout of distinv "
+        "0.3.0 or later (0.4.0 for busy-day, 0.5.0 for books)",
     )
     parser.add_argument(
         "--jobs",

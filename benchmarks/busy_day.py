@@ -7,20 +7,14 @@ servers of another checkout have a day in each round too.
 from __future__ import annotations
 
 import argparse
-import json
-import os
-import sys
 from datetime import date
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
-import anyio
-
 from benchmarks import chain_day
+from benchmarks.checkouts import run_module
 from benchmarks.figures import show_figures, summary
 from benchmarks.machine import REPOSITORY
-from distinv.testing.server_process import ServerFailed
 
 LEVELS = 100_000
 OURS = "distinv"
@@ -44,21 +38,9 @@ async def run_day(name: str, checkout: Path, options: argparse.Namespace) -> dic
     # The history is dated relative to today, so a store is used only on the day it was built.
     cached = options.cache.resolve() / f"chain-{name}-{levels}-{date.today()}"
     jobs = options.jobs or chain_day.JOBS
-    with TemporaryDirectory(dir=options.directory, prefix="busy-day-") as scratch:
-        directory = Path(scratch).resolve()
-        (directory / "distinv").symlink_to(checkout / "distinv")
-        (directory / "benchmarks").symlink_to(REPOSITORY / "benchmarks")
-        done = await anyio.run_process(
-            [sys.executable, "-m", chain_day.__name__, str(levels), cached, *jobs],
-            cwd=directory,
-            env=os.environ | {"PYTHONPATH": str(directory)},
-            stderr=None,
-            check=False,
-        )
-    if done.returncode:
-        raise ServerFailed(f"{name} ended with status {done.returncode}; see its traceback")
-    day: dict[str, Any] = json.loads(done.stdout)
-    return day
+    return await run_module(
+        checkout, chain_day.__name__, str(levels), cached, *jobs, parent=options.directory
+    )
 
 
 def summarize(days: list[dict[str, Any]]) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from benchmarks import (
     backlog,
     births,
+    books,
     busy_day,
     calls,
     catalog,
@@ -72,6 +73,7 @@ BY_NAME: dict[str, Part] = {
     "memory": rates,
     "backlog": backlog,
     "births": births,
+    "books": books,
     "busy-day": busy_day,
     "come-back": come_back,
     "long-link": long_link,
