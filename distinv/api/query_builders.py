@@ -355,16 +355,6 @@ def _past_page(page: queries.PastLevels) -> Page[Level]:
     return Page(tuple(level_of(row, as_of) for row in page.levels), pinning_cursor(page), as_of)
 
 
-def past_stock(
-    at: int | datetime, after: Cursor | None, *, with_items: bool
-) -> PreparedQuery[tuple[Page[Level], tuple[ItemRow, ...]]]:
-    """Read a page of all levels at a seq or time, and optionally `PastLevels.items`."""
-    cursor, pins = split_cursor(after)
-    listing = queries.LevelListQuery("", None, None, cursor, LIMITS.page_rows)
-    query = queries.PastLevelListQuery(listing, moment_of("at", at), pins, with_items)
-    return _prepare(query, {}, lambda page: (_past_page(page), page.items))
-
-
 def ledger(
     *,
     sku: str | None = None,

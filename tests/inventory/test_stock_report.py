@@ -10,13 +10,16 @@ from itertools import count
 from random import Random
 
 import pytest
-from attrs import define, evolve
+from attrs import define
 from inventory_kit import intercept
+from msgspec.structs import replace
 from test_stock_at_a_date import Shop
 
 from distinv import InvalidRequest, Rejected, Unavailable, calls
 from distinv.api import paging
-from distinv.inventory.protocol.queries import LedgerQuery, ThresholdsQuery
+from distinv.api.backend import ServerProtocols, backend_of
+from distinv.api.history import stock
+from distinv.inventory.protocol.queries import HistoryQuery, PastLevelListQuery
 from distinv.inventory.state.ledger_facts import LedgerFacts
 
 MOVEMENTS = ("received", "sold", "returned", "transferred", "adjusted", "count_difference")
@@ -160,6 +163,7 @@ class Bookkeeper:
 @pytest.mark.parametrize("seed", range(6))
 def test_every_column_matches_independent_books(shop, report, seed, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 7)
+    monkeypatch.setattr(stock, "SEARCH_COST", 1_000_000 * (seed % 2))
     keeper = Bookkeeper(shop, seed)
     for _ in range(120):
         keeper.step()
@@ -217,6 +221,44 @@ def test_scales_are_converted_and_units_are_kept_apart(shop, report):
         {"sku": "A", "unit": "bag", "received": 2, "closing": 2},
         {"sku": "A", "unit": "kg", "received": 1.505, "sold": 1.5, "adjusted": -0.005},
     ]
+
+
+@pytest.mark.parametrize("search_cost", [0, 1_000])
+@pytest.mark.parametrize("is_deleted_within", [True, False])
+@pytest.mark.parametrize("successor", [{"unit": "m", "scale": 2}, {"unit": "kg", "scale": 3}])
+def test_reused_sku_does_not_change_a_closed_period(
+    shop, report, monkeypatch, successor, is_deleted_within, search_cost
+):
+    monkeypatch.setattr(stock, "SEARCH_COST", search_cost)
+    shop.put_item("A", name="Tea", unit="kg", scale=1)
+    shop.receive({"A": 250})
+    sale = shop.purchase({"A": 250})
+    shop.delete_item("A")
+    until = shop.seq if is_deleted_within else sale.seq
+    shop.put_item("A", name="Rope", **successor)
+    shop.receive({"A": 7})
+    tea = {"sku": "A", "name": "Tea", "unit": "kg"}
+    assert report(since=sale.seq, until=until) == [{**tea, "opening": 25, "sold": 25}]
+    assert report(until=until) == [{**tea, "received": 25, "sold": 25}]
+    assert report(until=sale.seq - 1) == [{**tea, "received": 25, "closing": 25}]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_later_changes_of_the_catalog_keep_every_scale(shop, report, seed):
+    random = Random(seed)
+    sales = {}
+    for _ in range(12):
+        unit, scale = random.choice(["kg", "m"]), random.randrange(4)
+        shop.put_item("A", unit=unit, scale=scale)
+        shop.receive({"A": 125})
+        seq = shop.purchase({"A": 125}).seq
+        if random.random() < 0.5:
+            shop.delete_item("A")
+        sold = 125 / 10**scale
+        sales[seq] = [{"sku": "A", "unit": unit, "opening": sold, "sold": sold}]
+    shop.put_item("A")
+    for seq, rows in sales.items():
+        assert report(since=seq, until=seq) == report(since=seq, until=seq + 1) == rows
 
 
 def test_deleted_item_and_location_keep_their_row(shop, report):
@@ -327,11 +369,12 @@ def test_outage_at_any_query_leaves_no_file(shop, report, tmp_path):
 
 def test_movements_are_checked_against_the_closing_stock(shop, report):
     shop.receive({"A": 5})
+    shop.purchase({"A": 1})
 
     def miscounting(query, prepared):
         page = query(prepared)
-        if isinstance(prepared.query, LedgerQuery):
-            return evolve(page, items=(evolve(page.items[0], breakdown={"received": 4}),))
+        if isinstance(prepared.query, HistoryQuery):
+            return replace(page, rows=page.rows[:-1])
         return page
 
     intercept(shop, "query", miscounting)
@@ -339,7 +382,27 @@ def test_movements_are_checked_against_the_closing_stock(shop, report):
         report()
 
 
-def test_history_outside_the_period_is_not_read(shop, report, monkeypatch):
+@pytest.mark.parametrize("what", ["report", "levels"])
+def test_many_levels_are_not_searched_one_by_one(shop, tmp_path, what):
+    lines = {f"S{number}": 1 for number in range(30)}
+    shop.execute([calls.put_item(sku) for sku in lines])
+    seq = shop.receive(lines).seq
+    shop.purchase(lines)
+    shop.execute([calls.put_item(sku, name="New") for sku in lines])
+    prefixes = set()
+
+    def noting(query, prepared):
+        if isinstance(prepared.query, PastLevelListQuery):
+            prefixes.add(prepared.query.listing.prefix)
+        return query(prepared)
+
+    intercept(shop, "query", noting)
+    when = {"at": seq} if what == "levels" else {"since": seq, "until": seq}
+    assert shop.export(tmp_path / "old.csv", what=what, for_excel=True, **when).rows == 30
+    assert prefixes == {stock.NO_SKU}
+
+
+def test_long_later_history_of_few_levels_is_not_read(shop, report, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 5)
     for _ in range(200):
         shop.receive({"A": 1})
@@ -375,20 +438,20 @@ def test_refund_of_an_archived_sale_is_shown_although_it_moved_nothing(shop, rep
 
 
 @pytest.mark.parametrize("answered", [0, 1])
-def test_older_server_is_rejected(shop, report, answered):
-    def older(query, prepared):
-        if shop.requests >= answered and isinstance(prepared.query, ThresholdsQuery):
-            raise InvalidRequest("unknown query")
-        return query(prepared)
+def test_older_server_is_rejected(shop, report, answered, monkeypatch):
+    def protocols():
+        return ServerProtocols(4 if shop.requests > answered else 5, 4)
 
-    intercept(shop, "query", older)
+    monkeypatch.setattr(backend_of(shop), "server_protocols", protocols)
     shop.requests = 0
     with pytest.raises(InvalidRequest, match="requires servers of release"):
         report()
 
 
-def test_correction_is_rejected_if_the_server_sends_no_facts(shop, report, monkeypatch):
+def test_correction_needs_facts_from_the_history_or_the_ledger(shop, report, monkeypatch):
     shop.reverse(shop.receive({"A": 1}))
+    monkeypatch.setattr(LedgerFacts, "added_to", lambda _, history, limits: history)
+    assert report(since=shop.seq) == [{"sku": "A", "opening": 1, "received": -1}]
     monkeypatch.setattr(LedgerFacts, "of", lambda *_: None)
     with pytest.raises(InvalidRequest, match="requires servers of release"):
         report()

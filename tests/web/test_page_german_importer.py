@@ -68,7 +68,7 @@ def has_words(template):
 def used_templates():
     """Return the templates in the source, and the vocabulary that it passes to `term`."""
     templates = set()
-    for path in [*IMPORTER, *PACKAGE.glob("api/history/*.py"), PACKAGE / "_util/times.py"]:
+    for path in [*IMPORTER, *PACKAGE.glob("api/history/**/*.py"), PACKAGE / "_util/times.py"]:
         for call in filter(is_message, ast.walk(parsed(path))):
             place = f"{path.name}:{call.lineno}"
             assert isinstance(call.args[0], ast.Constant), f"{place} needs a literal template"

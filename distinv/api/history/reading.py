@@ -11,7 +11,9 @@ from distinv.errors import Unavailable
 
 def history_changed() -> Unavailable:
     """Return the error for commands that were archived, or lost in a restore, during a read."""
-    return Unavailable(Message("the history changed while it was being read; try again"))
+    return Unavailable(
+        Message("the history was archived or restored while it was being read; try again")
+    )
 
 
 async def latest_seq(backend: Backend) -> int:

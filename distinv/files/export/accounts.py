@@ -1,18 +1,19 @@
-"""The sums of one item in a stock report, kept apart by the unit in which they were booked.
-
-An item's unit and scale can change whenever it has no stock, and the history records only the new
-ones. The first movements of a period may therefore have a unit that is learned later.
-"""
+"""The sums and the names of a stock report, and the rows that they make."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from enum import IntEnum
+from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
-from attrs import Factory, define
-
-from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.movements import Balance
+from distinv.api.history.names import Kind
+from distinv.api.history.units import Measure, names_at
 
 
 class Column(IntEnum):
@@ -33,6 +34,17 @@ class Column(IntEnum):
 
 
 _COLUMN_COUNT = len(Column)
+_COLUMN_OF_CAUSE = {
+    "received": Column.RECEIVED,
+    "sold": Column.SOLD,
+    "returned": Column.RETURNED,
+    "transferred": Column.TRANSFERRED,
+    "adjusted": Column.ADJUSTED,
+    "not_restocked": Column.ADJUSTED,
+    "counted": Column.COUNT_DIFFERENCE,
+    "unknown": Column.UNKNOWN,
+}
+"""The column for each key of `LedgerEntry.breakdown`."""
 
 
 class Figure(NamedTuple):
@@ -46,16 +58,6 @@ class ReportRow(NamedTuple):
     figures: list[Figure]
 
 
-class _Measure(NamedTuple):
-    unit: str
-    scale: int
-
-
-def _stock(sums: list[int]) -> int:
-    """Return the opening stock plus the movements."""
-    return sum(sums[: Column.CLOSING])
-
-
 def _figure(column: Column, total: int, scale: int) -> Figure:
     if column == Column.UNKNOWN_ENTRIES:
         return Figure(total, 0)
@@ -64,89 +66,104 @@ def _figure(column: Column, total: int, scale: int) -> Figure:
     return Figure(total, scale)
 
 
-@define
-class Account:
-    _name: str = ""
-    _first: _Measure | None = None
-    """The measure at the start of the period, once it is known."""
-    _current: _Measure | None = None
-    """The measure that a command in the period has set, or None while the first one applies."""
-    _sums: dict[tuple[str, _Measure | None], list[int]] = Factory(dict)
-    """The change of stock in each `Column`, by location and `_current`."""
+def _no_sums() -> list[int]:
+    return [0] * _COLUMN_COUNT
 
-    def add(self, location: str, column: Column, quantity: int) -> None:
-        if not quantity:  # An empty level has no row, so its unit need not be known.
-            return
-        key = location, self._current
-        if key not in self._sums:
-            self._sums[key] = [0] * _COLUMN_COUNT
-        self._sums[key][column] += quantity
 
-    def describe(self, item: ItemRow) -> None:
-        """Record the item as it is at this point of the period."""
-        self._name = item.name or self._name
-        if self._current is None:
-            self.describe_start(item)
+def _measure_of(balance: Balance) -> Measure:
+    assert balance.measure is not None  # The report has looked up those of all used balances.
+    return balance.measure
 
-    def describe_start(self, item: ItemRow) -> None:
-        """Record the item as it was at the start of the period."""
-        self._name = self._name or item.name
-        if item.unit:  # It is empty if the server cannot tell.
-            self._first = _Measure(item.unit, item.scale)
 
-    def redefine(self, item: ItemRow) -> None:
-        """Record that a command in the period creates or changes the item."""
-        has_stock = any(map(_stock, self._sums.values()))
-        if self._current is None and has_stock:
-            self.describe_start(item)  # An item with stock keeps its measure.
-        self._name = item.name
-        self._current = _Measure(item.unit, item.scale)
+class Accounts:
+    """The figures of one cluster or store."""
 
-    def lacks_unit(self) -> bool:
-        return self._first is None and any(measure is None for _, measure in self._sums)
+    def __init__(self) -> None:
+        self.names: dict[tuple[str, str], str] = {}
+        """The name for each SKU and unit."""
+        self._sums: defaultdict[Balance, list[int]] = defaultdict(_no_sums)
+        """The change of stock in each `Column` but the closing one."""
 
-    def opening_stock(self) -> dict[str, int]:
-        return {
-            location: sums[Column.OPENING]
-            for (location, measure), sums in self._sums.items()
-            if measure is None
-        }
+    def add_opening(self, balance: Balance, units: int) -> None:
+        if units:
+            self._sums[balance][Column.OPENING] += units
+
+    def add(self, balance: Balance, cause: str, units: int) -> None:
+        sums = self._sums[balance]
+        sums[_COLUMN_OF_CAUSE[cause]] += units
+        if cause == "unknown":
+            sums[Column.UNKNOWN_ENTRIES] += 1
+
+    def used_balances(self) -> list[Balance]:
+        return [balance for balance, sums in self._sums.items() if any(sums)]
 
     def has_unknown_entries(self) -> bool:
         return any(sums[Column.UNKNOWN_ENTRIES] for sums in self._sums.values())
 
-    def adds_up(self) -> bool:
-        """Return whether the other columns explain the closing stock in each location and unit."""
-        for sums in self._merged(by_location=True).values():
-            if _stock(sums) != sums[Column.CLOSING]:
-                return False
-        return True
+    def rows(self, columns: list[Column], *, by_location: bool) -> Iterator[ReportRow]:
+        """Yield the rows that have any figure other than 0, sorted by SKU."""
+        sku_of = attrgetter("sku")
+        for sku, balances in groupby(sorted(self.used_balances(), key=sku_of), sku_of):
+            merged = self._merged(list(balances), by_location=by_location)
+            for (location, measure), sums in sorted(merged.items()):
+                if any(sums):
+                    sums[Column.CLOSING] = sum(sums[: Column.CLOSING])
+                    figures = [_figure(column, sums[column], measure.scale) for column in columns]
+                    place = [location] if by_location else []
+                    name = self.names[sku, measure.unit]
+                    yield ReportRow((sku, name, *place, measure.unit), figures)
 
-    def rows(self, sku: str, columns: list[Column], *, by_location: bool) -> Iterator[ReportRow]:
-        for (location, measure), sums in sorted(self._merged(by_location=by_location).items()):
-            if any(sums):
-                figures = [_figure(column, sums[column], measure.scale) for column in columns]
-                place = [location] if by_location else []
-                yield ReportRow((sku, self._name, *place, measure.unit), figures)
-
-    def _merged(self, *, by_location: bool) -> dict[tuple[str, _Measure], list[int]]:
-        """Add up the sums of each unit in its finest scale. Different units cannot be added."""
+    def _merged(
+        self, balances: list[Balance], *, by_location: bool
+    ) -> dict[tuple[str, Measure], list[int]]:
+        """Add up an item's sums in each unit's finest scale. Different units cannot be added."""
         finest: dict[str, int] = {}
-        for _, measure in self._sums:
-            unit, scale = self._resolved(measure)
+        for unit, scale in map(_measure_of, balances):
             finest[unit] = max(scale, finest.get(unit, 0))
-        merged: dict[tuple[str, _Measure], list[int]] = {}
-        for (location, measure), sums in self._sums.items():
-            unit, scale = self._resolved(measure)
+        merged: defaultdict[tuple[str, Measure], list[int]] = defaultdict(_no_sums)
+        for balance in balances:
+            sums = self._sums[balance]
+            unit, scale = _measure_of(balance)
             factor = 10 ** (finest[unit] - scale)
-            key = location if by_location else "", _Measure(unit, finest[unit])
-            totals = merged.setdefault(key, [0] * _COLUMN_COUNT)
-            for column in range(Column.UNKNOWN_ENTRIES):
+            totals = merged[balance.location if by_location else "", Measure(unit, finest[unit])]
+            for column in range(Column.CLOSING):
                 totals[column] += sums[column] * factor
             totals[Column.UNKNOWN_ENTRIES] += sums[Column.UNKNOWN_ENTRIES]
         return merged
 
-    def _resolved(self, measure: _Measure | None) -> _Measure:
-        resolved = measure or self._first
-        assert resolved is not None  # The report has checked `lacks_unit`.
-        return resolved
+
+class ItemNames:
+    """Finds the latest name of each row's item, but not that of a later item with the same SKU."""
+
+    def __init__(self, closing_seq: int) -> None:
+        self._closing_seq = closing_seq
+        self._until_closing: dict[tuple[str, str], str] = {}
+        self._after_closing: dict[tuple[str, str], str] = {}
+        """An item that is created after the period can have back-dated movements in it."""
+        self._closing_units: dict[str, str] = {}
+        """The units of the items that were put, and still existed at the end of the period."""
+
+    def follow(self, command: PastCommand) -> None:
+        for effect in command.effects:
+            item = effect.item
+            if item is None:
+                continue
+            if command.seq > self._closing_seq:
+                self._after_closing[item.sku, item.unit] = item.name
+                continue
+            self._until_closing[item.sku, item.unit] = item.name
+            if effect.kind == Kind.DELETE_ITEM:
+                self._closing_units.pop(item.sku, None)
+            else:
+                self._closing_units[item.sku] = item.unit
+
+    async def added_to(
+        self, at_start: dict[tuple[str, str], str], backend: Backend
+    ) -> dict[tuple[str, str], str]:
+        """Return the names of all items by SKU and unit, given those that existed at the start."""
+        names = self._after_closing | at_start | self._until_closing
+        latest = await names_at(backend, self._closing_seq, self._closing_units)
+        for sku, name in latest.items():
+            if name:
+                names[sku, self._closing_units[sku]] = name
+        return names

@@ -6,51 +6,46 @@ with partitions. The ledger shows them as received, but a report must take them 
 
 from __future__ import annotations
 
-from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.files.booking.marks import PastCommand
-from distinv.inventory.protocol.history import CORRECTION, Kind, PartlyReversed, Reversed
-from distinv.inventory.protocol.queries import HistoryRow
-from distinv.model import LedgerEntry
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.movements import Movement
+from distinv.api.history.names import CORRECTION, Kind
+from distinv.api.history.reading import read_command
+from distinv.files.booking.marks import sender_of
+from distinv.inventory.protocol.causes import RECEIVED, SOLD
 
 
-class Cancellations:
-    """Classifies the entries of one command."""
+async def count_cancellations_as_sales(
+    backend: Backend, command: PastCommand, movements: list[Movement]
+) -> None:
+    """Change the cause of the received units that cancel a sale, or undo such a cancellation."""
+    verdicts: dict[int, bool] = {}
+    for movement in movements:
+        breakdown = movement.breakdown
+        if RECEIVED not in breakdown:
+            continue
+        effect = movement.effect
+        if not effect.reverses and effect.about.reason != CORRECTION:
+            continue
+        seq = effect.reverses or command.seq
+        if seq not in verdicts:
+            receipt = await read_command(backend, seq) if effect.reverses else command
+            verdicts[seq] = await _has_cancellation(backend, receipt)
+        if verdicts[seq]:
+            breakdown[SOLD] = breakdown.get(SOLD, 0) + breakdown.pop(RECEIVED)
 
-    def __init__(self, backend: Backend, row: HistoryRow) -> None:
-        self._backend = backend
-        self._row = row
-        self._verdicts: dict[int, bool] = {}
-        """Whether the receipts of a command are cancellations, by seq."""
 
-    async def includes(self, entry: LedgerEntry) -> bool:
-        """Return whether an entry's received units cancel a sale, or undo such a cancellation."""
-        if entry.reverses is not None:
-            return await self._cancels(entry.reverses)
-        return entry.reason == CORRECTION and await self._cancels(entry.seq)
-
-    async def _cancels(self, seq: int) -> bool:
-        if seq not in self._verdicts:
-            self._verdicts[seq] = await self._has_cancellation(await self._command(seq))
-        return self._verdicts[seq]
-
-    async def _has_cancellation(self, command: PastCommand) -> bool:
-        """An import of orders books no deliveries, so one operation speaks for its command."""
-        sender = command.sender()
-        for effect in command.effects:
-            about = effect.about
-            if effect.kind == Kind.RECEIVE and about.reason == CORRECTION and about.reference:
-                return sender.writes_marks and sender.has_signed(about.note)
-        for effect in command.effects:
-            undone = effect.subject
-            if isinstance(undone, (Reversed, PartlyReversed)) and await self._cancels(undone.seq):
-                return True
+async def _has_cancellation(backend: Backend, command: PastCommand | None) -> bool:
+    """An import of orders books no deliveries, so one operation speaks for its command."""
+    if command is None:  # The command is archived.
         return False
-
-    async def _command(self, seq: int) -> PastCommand:
-        if seq == self._row.seq:
-            return PastCommand.of(self._row)
-        history = await self._backend.query(query_builders.command_at(seq))
-        if not history.rows:  # The command is archived.
-            return PastCommand((), "")
-        return PastCommand.of(history.rows[0])
+    for effect in command.effects:
+        about = effect.about
+        if effect.kind == Kind.RECEIVE and about.reason == CORRECTION and about.reference:
+            sender = sender_of(command)
+            return sender.writes_marks and sender.has_signed(about.note)
+    originals = {effect.reverses for effect in command.effects if effect.reverses and effect.lines}
+    for seq in sorted(originals):
+        if await _has_cancellation(backend, await read_command(backend, seq)):
+            return True
+    return False

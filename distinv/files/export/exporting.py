@@ -17,17 +17,18 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.names import Kind
+from distinv.api.history.reading import command_pages
+from distinv.api.history.stock import OnHand, read_stock, seq_at
+from distinv.api.history.units import items_at
+from distinv.api.past_arguments import moment_of
 from distinv.api.reorder_points import reorder_point_pages
 from distinv.errors import InvalidRequest
 from distinv.files.checking.barcodes import cell_of
 from distinv.files.export.export_file import ExportFile
-from distinv.files.export.history import history_changed
-from distinv.files.export.past_units import Doubt, doubtful_until, find_units
-from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import digest_of
-from distinv.inventory.protocol.history import SIGNALS, Kind
-from distinv.inventory.protocol.outcomes import ItemRow, ThresholdRow
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import ExportReport, Item, Page
 
 COLUMNS: dict[str, tuple[str, ...]] = {
@@ -98,59 +99,48 @@ class ConsistentExport:
 
         Raises Unavailable if those changes are gone, because the pages would mix different moments.
         """
-        seq = first_seq
-        offset = 0
-        while seq < last_seq:
-            history = await backend.query(query_builders.history((seq, offset), paging.PAGE_ROWS))
-            if history.archived_to or history.lost:
-                raise history_changed()
-            self._replay(row for row in history.rows if row.seq <= last_seq)
-            seq, offset = history.end
+        async for commands in command_pages(backend, first_seq, last_seq):
+            self._replay(commands)
 
     async def _read_past(self, backend: Backend, at: int | datetime) -> int:
-        """Add the levels at a seq or time. All pages show that moment, so nothing is replayed."""
+        """Add the levels at a seq or time. A spreadsheet needs the units of that moment too."""
         if self.what != "levels":
             raise InvalidRequest(
                 Message("only levels can be exported at an earlier seq or time, not items")
             )
-        doubtful: list[ItemRow] = []
-        after = None
-        while True:
-            query = query_builders.past_stock(at, after, with_items=self._file.for_excel)
-            page, items = await backend.query(query)
-            self._put_items(items)
-            self._put_levels(page)
-            doubtful += filter(doubtful_until, items)
-            if (after := page.next) is None:
-                break
-        await self._correct_units(backend, page.as_of, doubtful)
-        return page.as_of
+        seq = await seq_at(backend, moment_of("at", at))
+        stocked: set[str] = set()
 
-    async def _correct_units(self, backend: Backend, seq: int, items: list[ItemRow]) -> None:
-        """Look up the units of doubtful items. Those without stock have no row and need none."""
-        doubts = {}
-        for item in items:
-            levels = self._rows.execute(
-                "SELECT location, on_hand FROM levels WHERE sku = ? AND on_hand <> 0", (item.sku,)
-            )
-            if on_hand := dict(levels):
-                doubts[item.sku] = Doubt(item, on_hand)
-        self._put_items(await find_units(backend, seq, doubts))
+        def put(levels: Iterable[OnHand]) -> None:
+            with_stock = [level for level in levels if level.on_hand]
+            self._put_levels(with_stock)
+            if self._file.for_excel:
+                stocked.update(level.sku for level in with_stock)
 
-    def _replay(self, history: Iterable[HistoryRow]) -> None:
+        await read_stock(backend, seq, put)
+        items = await items_at(backend, seq, stocked, self._stock_of)
+        rows = ((sku, item.name, *item.measure) for sku, item in items.items())
+        self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?, NULL, NULL)", rows)
+        return seq
+
+    def _stock_of(self, sku: str) -> dict[str, int]:
+        return dict(
+            self._rows.execute("SELECT location, on_hand FROM levels WHERE sku = ?", (sku,))
+        )
+
+    def _replay(self, commands: Iterable[PastCommand]) -> None:
         """Replay, in order, the changes made since the first page was read.
 
         The history has the resulting values, so it is harmless if a page already had a change.
         """
-        for effect in chain.from_iterable(map(effects_of, history)):
+        for effect in chain.from_iterable(command.effects for command in commands):
             self._put_levels(effect.lines)
             if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
                 self.exclude(effect.item.sku)
             elif effect.item is not None:
                 self._put_items([effect.item])
-            # A signal, such as low stock, mentions a reorder point without setting it.
-            if isinstance(effect.subject, ThresholdRow) and effect.kind not in SIGNALS:
-                self._put_points([(effect.subject.sku, effect.subject.reorder_point)])
+            if effect.reorder_point is not None:
+                self._put_points([effect.reorder_point])
 
     def exclude(self, sku: str) -> None:
         """Remove an item from the export, with its levels and its reorder point.

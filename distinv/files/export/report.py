@@ -1,61 +1,50 @@
 """The stock report: each item's opening stock, movements and closing stock in a period.
 
-Both ends of the period are fixed as seqs first, so later commands cannot affect the report. The
-opening and closing stock are read as with `at`, and the history between them must explain the
-difference at every level. Memory grows with the number of levels, but not with the history.
+The commands to read are fixed first, so later ones cannot affect the report. By booking date, they
+are those of the period. By event date, they are the whole history: any later command can concern
+the period, and a count's difference depends on all that happened before it.
+
+Memory grows with the number of levels, but not with the history.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator
+import heapq
+from collections.abc import Awaitable, Callable, Iterator
 from datetime import datetime
-from functools import partial
-
-from msgspec.structs import replace
+from itertools import islice
 
 from distinv._util.messages import Message
-from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
+from distinv.api.history import reading
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.events.dating import EventRecorder
+from distinv.api.history.events.early import EarlyEvents
+from distinv.api.history.events.replay import Replay
+from distinv.api.history.events.table import temporary_table
+from distinv.api.history.features import Feature, supports
+from distinv.api.history.movements import Movement, MovementReader, servers_too_old
+from distinv.api.history.stock import Moment, earliest_time, seq_at
 from distinv.api.past_arguments import moment_of
-from distinv.api.query_builders import PreparedQuery
-from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
-from distinv.files.export.accounts import Account, Column, ReportRow
-from distinv.files.export.cancellations import Cancellations
-from distinv.files.export.history import history_changed, history_rows
-from distinv.files.export.past_units import Doubt, doubtful_until, find_units
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind
-from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.queries import (
-    HistoryRow,
-    LevelListQuery,
-    Moment,
-    PastLevelListQuery,
-    PastLevels,
-    ThresholdsQuery,
-)
-from distinv.model import LedgerEntry
+from distinv.errors import InvalidRequest
+from distinv.files.export.accounts import Accounts, Column, ItemNames, ReportRow
+from distinv.files.export.cancellations import count_cancellations_as_sales
 
-_COLUMN_OF_CAUSE = {
-    "received": Column.RECEIVED,
-    "sold": Column.SOLD,
-    "returned": Column.RETURNED,
-    "transferred": Column.TRANSFERRED,
-    "adjusted": Column.ADJUSTED,
-    "not_restocked": Column.ADJUSTED,
-    "counted": Column.COUNT_DIFFERENCE,
-}
-"""The column for each key of `LedgerEntry.breakdown`."""
-_NO_SKU = "\U0010fffd"
-"""A prefix for a listing whose rows are not needed."""
+_ALL_TIME_US = 2**63
+_STEP_EVENTS = 20_000
+"""Number of events to replay before the caller can cancel the report again."""
 
 
 class StockReport:
     """The sums of one period, from one inventory or from each of its partitions."""
 
     def __init__(
-        self, since: int | datetime | None, until: int | datetime | None, *, by_location: bool
+        self,
+        since: int | datetime | None,
+        until: int | datetime | None,
+        *,
+        by_location: bool,
+        by_event: bool = False,
     ) -> None:
         """Both ends belong to the period. Raises InvalidRequest if they are invalid."""
         first = None if since is None else moment_of("since", since)
@@ -66,23 +55,28 @@ class StockReport:
         self._first = first
         self._last = last
         self._by_location = by_location
-        self._accounts: list[tuple[str, Account]] = []
+        self._by_event = by_event
+        self._accounts: list[Accounts] = []
 
     async def read(self, backend: Backend) -> int:
-        """Add the items of one cluster or store, and return the seq of their closing stock."""
-        opening_seq, closing_seq = await self._fix_period(backend)
-        reader = _Reader(backend)
-        await reader.read_stock(opening_seq, Column.OPENING)
-        await reader.read_movements(opening_seq, closing_seq)
-        await reader.read_stock(closing_seq, Column.CLOSING)
-        await reader.finish(opening_seq)
-        await _check_release(backend)  # The client may have moved to another server.
-        self._accounts += reader.accounts.items()
-        return closing_seq
+        """Add the items of one cluster or store, and return the last seq that they reflect."""
+        latest_seq = await reading.latest_seq(backend)
+        _check_release(backend)
+        opening_seq, closing_seq = await self._fix_period(backend, latest_seq)
+        names = ItemNames(closing_seq)
+        if self._by_event:
+            last_seq = max(latest_seq, closing_seq)
+            accounts = await _by_event(backend, self._period_us(), last_seq, names)
+        else:
+            last_seq = closing_seq
+            accounts = await _by_booking(backend, opening_seq, closing_seq, names)
+        _check_release(backend)  # The client may have moved to another server.
+        self._accounts.append(accounts)
+        return last_seq
 
-    async def _fix_period(self, backend: Backend) -> tuple[int, int]:
-        """Return the seqs of the opening and the closing stock."""
-        closing_seq = await _check_release(backend)
+    async def _fix_period(self, backend: Backend, latest_seq: int) -> tuple[int, int]:
+        """Return the last seq that was booked before the period, and the last one in it."""
+        closing_seq = latest_seq
         if self._last is not None:
             closing_seq = await _seq_at(backend, self._last)
         first = self._first or Moment(0, is_time=False)
@@ -91,9 +85,15 @@ class StockReport:
         # A period in the future is empty, even if commands arrive between the two queries.
         return min(opening_seq, closing_seq), closing_seq
 
+    def _period_us(self) -> range:
+        assert not self.names_seq  # An event has a time, but no seq.
+        start = -_ALL_TIME_US if self._first is None else self._first.value
+        stop = _ALL_TIME_US if self._last is None else self._last.value + 1
+        return range(start, stop)
+
     def _columns(self) -> list[Column]:
         columns = list(Column)
-        if not any(account.has_unknown_entries() for _, account in self._accounts):
+        if not any(accounts.has_unknown_entries() for accounts in self._accounts):
             columns.remove(Column.UNKNOWN)
             columns.remove(Column.UNKNOWN_ENTRIES)
         return columns
@@ -104,20 +104,19 @@ class StockReport:
         return ["sku", "name", *location, "unit", *figures]
 
     def rows(self) -> Iterator[ReportRow]:
-        """Yield the rows that have any figure other than 0, sorted by SKU."""
+        """Return the rows that have any figure other than 0, sorted by SKU."""
         columns = self._columns()
-        for sku, account in sorted(self._accounts, key=lambda pair: pair[0]):
-            yield from account.rows(sku, columns, by_location=self._by_location)
+        parts = [part.rows(columns, by_location=self._by_location) for part in self._accounts]
+        return iter(heapq.merge(*parts, key=lambda row: row.labels[0]))
 
 
 async def _seq_at(backend: Backend, moment: Moment) -> int:
     """Return the last seq at a moment. Raises InvalidRequest if the history lacks the moment."""
-    query = PastLevelListQuery(LevelListQuery(_NO_SKU, None, None, None, 1), moment)
     try:
-        return (await _past_levels(backend, query)).pins[0].seq
+        return await seq_at(backend, moment)
     except InvalidRequest:
         # The server's advice suits `at`, but a period must start one seq later.
-        archived_to = (await backend.query(query_builders.history((0, 0), 1))).archived_to
+        archived_to = await reading.archived_to(backend)
         if not archived_to or (not moment.is_time and moment.value >= archived_to):
             raise
         raise InvalidRequest(
@@ -128,115 +127,62 @@ async def _seq_at(backend: Backend, moment: Moment) -> int:
         ) from None
 
 
-async def _past_levels(backend: Backend, query: PastLevelListQuery) -> PastLevels:
-    page: PastLevels = await backend.query(PreparedQuery(query, lambda answer: answer))
-    return page
+def _check_release(backend: Backend) -> None:
+    if not supports(backend, Feature.LEDGER_FACTS):
+        raise servers_too_old()
 
 
-def _without_doubtful_unit(item: ItemRow) -> ItemRow:
-    return replace(item, unit="") if doubtful_until(item) else item
+async def _by_booking(
+    backend: Backend, opening_seq: int, closing_seq: int, names: ItemNames
+) -> Accounts:
+    accounts = Accounts()
+
+    async def add(_: PastCommand, movements: list[Movement]) -> None:
+        for movement in movements:
+            for cause, units in movement.breakdown.items():
+                accounts.add(movement.balance, cause, units)
+
+    reader = await _read_movements(backend, opening_seq, closing_seq, names, add)
+    for balance in reader.balances:
+        accounts.add_opening(balance, balance.opening)
+    first_names = await reader.find_first_measures(accounts.used_balances())
+    accounts.names = await names.added_to(first_names, backend)
+    return accounts
 
 
-async def _check_release(backend: Backend) -> int:
-    """Return the latest seq. Reject servers too old to explain corrections and doubtful units.
+async def _by_event(
+    backend: Backend, period_us: range, last_seq: int, names: ItemNames
+) -> Accounts:
+    accounts = Accounts()
+    start_us = await earliest_time(backend, max(0, period_us.start - 1))
+    start_seq = await _seq_at(backend, Moment(start_us, is_time=True)) if start_us else 0
+    early = EarlyEvents(start_seq, start_us)
+    with temporary_table() as table:
+        recorder = EventRecorder(backend, table, early)
+        reader = await _read_movements(backend, start_seq, last_seq, names, recorder.add)
+        first_names = await reader.find_first_measures(reader.balances)
+        accounts.names = await names.added_to(first_names, backend)
+        replay = Replay(reader.balances, early, period_us, accounts)
+        events = await backend.run_blocking(table.in_order)
+        while await backend.run_blocking(lambda: replay.apply(islice(events, _STEP_EVENTS))):
+            pass
+        replay.finish()
+    return accounts
 
-    They do not know this query, which newer servers answer whatever the protocol of their data.
-    """
-    query = ThresholdsQuery(None, 1)
-    try:
-        seq: int = await backend.query(PreparedQuery(query, lambda page: page.seq))
-    except (InvalidRequest, VersionMismatch) as error:
-        raise _servers_too_old() from error
-    return seq
 
-
-def _servers_too_old() -> InvalidRequest:
-    return InvalidRequest(
-        Message("a stock report requires servers of release 0.5 or later; upgrade all servers")
-    )
-
-
-class _Reader:
-    """Fills the accounts of one cluster, in the order of time."""
-
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-        self.accounts: defaultdict[str, Account] = defaultdict(Account)
-
-    async def read_stock(self, seq: int, column: Column) -> None:
-        after = None
-        while True:
-            query = query_builders.past_stock(seq, after, with_items=True)
-            page, items = await self._backend.query(query)
-            for item in items:
-                self.accounts[item.sku].describe(_without_doubtful_unit(item))
-            for level in page:
-                self.accounts[level.sku].add(level.location, column, level.on_hand)
-            if (after := page.next) is None:
-                return
-
-    async def read_movements(self, opening_seq: int, closing_seq: int) -> None:
-        """Read the ledger in step with the raw history, which alone shows changes of unit."""
-        listing = partial(query_builders.ledger, since=opening_seq + 1, until=closing_seq)
-        entries = paging.rows(self._backend, listing)
-        async for row in history_rows(self._backend, opening_seq, closing_seq):
-            await self._add_command(row, entries)
-
-    async def _add_command(self, row: HistoryRow, entries: AsyncIterator[LedgerEntry]) -> None:
-        cancellations = Cancellations(self._backend, row)
-        for effect in effects_of(row):
-            if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
-                self.accounts[effect.item.sku].describe(effect.item)
-            elif effect.item is not None:
-                self.accounts[effect.item.sku].redefine(effect.item)
-            if effect.kind in NON_MOVING_KINDS:
-                continue
-            for line in effect.lines:
-                entry = await anext(entries, None)
-                if entry is None or (entry.seq, entry.sku) != (row.seq, line.sku):
-                    raise history_changed()
-                await self._add_entry(entry, cancellations)
-
-    async def _add_entry(self, entry: LedgerEntry, cancellations: Cancellations) -> None:
-        account = self.accounts[entry.sku]
-        for cause, delta in entry.breakdown.items():
-            if cause == "received" and await cancellations.includes(entry):
-                account.add(entry.location, Column.SOLD, delta)
-            elif cause in _COLUMN_OF_CAUSE:
-                account.add(entry.location, _COLUMN_OF_CAUSE[cause], delta)
-            elif entry.reverses is None:  # The client has moved to an older server.
-                raise _servers_too_old()
-            else:
-                account.add(entry.location, Column.UNKNOWN, delta)
-                account.add(entry.location, Column.UNKNOWN_ENTRIES, 1)
-
-    async def finish(self, opening_seq: int) -> None:
-        """Look up the units that are still unknown, and check that every level adds up."""
-        await self._find_units(opening_seq)
-        for sku, account in self.accounts.items():
-            if not account.adds_up():
-                raise Unavailable(
-                    Message(
-                        "the movements of {sku!r} do not add up to its closing stock; export "
-                        "again, and run `distinv verify` if that fails too",
-                        sku=sku,
-                    )
-                )
-
-    async def _find_units(self, opening_seq: int) -> None:
-        doubts = {}
-        for sku, account in self.accounts.items():
-            if account.lacks_unit():
-                item = await self._item_at(sku, opening_seq)
-                doubts[sku] = Doubt(item, account.opening_stock())
-        for item in await find_units(self._backend, opening_seq, doubts):
-            self.accounts[item.sku].describe_start(item)
-
-    async def _item_at(self, sku: str, seq: int) -> ItemRow:
-        listing = LevelListQuery(sku, None, None, None, 1)
-        query = PastLevelListQuery(listing, Moment(seq, is_time=False), with_items=True)
-        page = await _past_levels(self._backend, query)
-        for item in page.items:
-            if item.sku == sku:
-                return item
-        raise _servers_too_old()
+async def _read_movements(
+    backend: Backend,
+    after_seq: int,
+    last_seq: int,
+    names: ItemNames,
+    add: Callable[[PastCommand, list[Movement]], Awaitable[None]],
+) -> MovementReader:
+    reader = MovementReader(backend, after_seq)
+    async for commands in reading.command_pages(backend, after_seq, last_seq):
+        for command in commands:
+            names.follow(command)
+            movements = await reader.read(command)
+            await count_cancellations_as_sales(backend, command, movements)
+            await add(command, movements)
+    await reader.close(last_seq)
+    return reader

@@ -1,0 +1,9 @@
+"""The history as if everything had been entered when it happened, and no mistake had been made.
+
+An *event* is one cause of a ledger entry, at the time at which it happened. An *overwrite* is an
+event that fixes the stock: a count, or another `set_on_hand`. A correction is no event, but changes
+the events of the command that it corrects.
+
+`dating` turns movements into events, `table` keeps them on disk, and `replay` applies them in the
+order of time. `early` handles the events that happened in the archived part of the history.
+"""

@@ -1,0 +1,201 @@
+"""Turn movements into events. The times are those by which `apply.timeline` decides the stock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count
+
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.events.early import UNKNOWN_TIME, EarlyEvents
+from distinv.api.history.events.table import Event, EventTable, Part
+from distinv.api.history.movements import Movement
+from distinv.api.query_builders import PreparedQuery
+from distinv.inventory.apply.landmarks import states_that_goods_moved
+from distinv.inventory.apply.units import step_of
+from distinv.inventory.protocol import causes
+from distinv.inventory.protocol.kinds import Kind
+from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.queries import CountsQuery
+from distinv.inventory.protocol.rules import GRACE_US
+
+_STOCKTAKE_KINDS = frozenset([Kind.RECORD_COUNT, Kind.APPLY_COUNT])
+
+
+class EventRecorder:
+    """Fills a table with the events of all commands after `early.start_seq`."""
+
+    def __init__(self, backend: Backend, table: EventTable, early: EarlyEvents) -> None:
+        self._backend = backend
+        self._table = table
+        self._early = early
+        self._ids = count()
+        self._overwritten_us: dict[tuple[str, str], int] = {}
+        """The time of each level's latest overwrite so far, even if its stocktake is still open."""
+        self._applied_lines: dict[int, dict[str, CountLineRow]] = {}
+        """The lines of the stocktakes that the current command applies, by step and SKU."""
+        self._handlers = {
+            Kind.SET_ON_HAND.value: self._add_set_on_hand,
+            Kind.APPLY_COUNT.value: self._add_stocktake_line,
+            Kind.REVERSE.value: self._add_reversal,
+            Kind.ALREADY_COUNTED.value: self._add_already_counted,
+        }
+
+    async def add(self, command: PastCommand, movements: list[Movement]) -> None:
+        for step, effect in enumerate(command.effects, 1):
+            if effect.kind in _STOCKTAKE_KINDS:
+                await self._follow_stocktake(effect, step)
+        for movement in movements:
+            handle = self._handlers.get(movement.effect.kind, self._add_movement)
+            handle(command, movement)
+        self._applied_lines.clear()
+
+    async def _follow_stocktake(self, effect: PastEffect, step: int) -> None:
+        stocktake = effect.stocktake
+        assert stocktake is not None
+        if effect.kind == Kind.RECORD_COUNT:
+            for line in stocktake.lines:
+                self._note_overwrite(line.sku, stocktake.location, line.time_us)
+            return
+        query = PreparedQuery(CountsQuery(stocktake.id), lambda answer: answer.counts[0].lines)
+        self._applied_lines[step] = {line.sku: line for line in await self._backend.query(query)}
+
+    def _note_overwrite(self, sku: str, location: str, time_us: int) -> None:
+        level = sku, location
+        self._overwritten_us[level] = max(time_us, self._overwritten_us.get(level, time_us))
+
+    # --- events -------------------------------------------------------------------------------
+
+    def _event(self, command: PastCommand, movement: Movement, cause: str, units: int) -> Event:
+        return Event(
+            time_us=self._time_of(command, movement),
+            recorded_seq=command.seq,
+            step=movement.step,
+            seq=command.seq,
+            level=movement.balance.level,
+            id=next(self._ids),
+            balance=movement.balance.number,
+            cause=cause,
+            booked=units,
+            units=units,
+            entered_us=command.time_us,
+        )
+
+    def _time_of(self, command: PastCommand, movement: Movement) -> int:
+        stated_us = movement.effect.about.occurred
+        if type(stated_us) is not int or stated_us >= command.time_us:
+            return command.time_us
+        if stated_us <= command.time_us - GRACE_US:
+            return stated_us
+        # The sender's clock may be slow, so the movement follows whatever was entered before it.
+        level = movement.balance.sku, movement.balance.location
+        return max(stated_us, self._overwritten_us.get(level, stated_us))
+
+    def _store(self, event: Event) -> None:
+        self._table.add(event)
+        if event.time_us < self._early.start_us:
+            self._early.add(event, event.units)
+
+    def _add_movement(self, command: PastCommand, movement: Movement) -> None:
+        for cause, units in movement.breakdown.items():
+            self._store(self._event(command, movement, cause, units))
+
+    def _add_already_counted(self, command: PastCommand, movement: Movement) -> None:
+        """This is no event, because the replay finds which count contains a late movement."""
+        self._early.add_already_counted(movement)
+
+    def _add_set_on_hand(self, command: PastCommand, movement: Movement) -> None:
+        effect = movement.effect
+        line = effect.lines[movement.line]
+        cause = causes.cause_of(effect.kind_name, effect.reason)
+        event = self._event(command, movement, cause, line.delta)
+        if effect.counted_us is not None:
+            event.time_us = effect.counted_us
+        quantity = effect.recounts[movement.line].quantity if effect.recounts else line.on_hand
+        self._store_overwrite(movement, event, quantity)
+
+    def _add_stocktake_line(self, command: PastCommand, movement: Movement) -> None:
+        line = movement.effect.lines[movement.line]
+        counted = self._applied_lines[movement.step][line.sku]
+        if not counted.seq:  # Protocols 1 and 2 did not record when the goods were counted.
+            self._add_movement(command, movement)
+            return
+        event = self._event(command, movement, causes.COUNTED, line.delta)
+        event.time_us = counted.time_us
+        event.recorded_seq = counted.seq
+        event.step = step_of(counted)
+        self._store_overwrite(movement, event, counted.counted)
+
+    def _store_overwrite(self, movement: Movement, event: Event, quantity: int) -> None:
+        event.expected = quantity - event.units
+        event.overwrites = 1
+        self._store(event)
+        self._note_overwrite(movement.balance.sku, movement.balance.location, event.time_us)
+        self._early.note_overwrite(movement, event)
+
+    # --- corrections --------------------------------------------------------------------------
+
+    def _add_reversal(self, command: PastCommand, movement: Movement) -> None:
+        effect = movement.effect
+        if states_that_goods_moved(effect):
+            self._add_movement(command, movement)
+        elif effect.reverses <= self._early.start_seq:
+            self._correct_archived(command, movement)
+        else:
+            self._correct(command, movement)
+
+    def _correct_archived(self, command: PastCommand, movement: Movement) -> None:
+        for cause, units in movement.breakdown.items():
+            event = self._event(command, movement, cause, units)
+            event.time_us = UNKNOWN_TIME
+            event.overwrites = int(movement.effect.has_reversible_counts)
+            self._store(event)
+
+    def _correct(self, command: PastCommand, movement: Movement) -> None:
+        """Undo all that the mistake did at a level, or else as much as the breakdown says."""
+        mistake = self._table.parts(movement.effect.reverses, movement.balance.level)
+        booked = [{part.event.cause: part.units} for part in mistake]
+        if not any(causes.combined(movement.breakdown, *booked).values()):
+            for part in reversed(mistake):
+                self._change(command, Part(part.event, -part.units, -part.overwrites))
+            return
+        for cause, units in movement.breakdown.items():
+            candidates = [part for part in mistake if cause in (part.event.cause, causes.UNKNOWN)]
+            if not candidates:  # Protocol 3 did not mark its returns.
+                self._store(self._event(command, movement, cause, units))
+                continue
+            for share in _shares(candidates, units):
+                self._change(command, share)
+        if movement.effect.completes_reversal:
+            for part in mistake:
+                if part.overwrites:
+                    self._change(command, Part(part.event, 0, -part.overwrites))
+
+    def _change(self, command: PastCommand, part: Part) -> None:
+        self._table.correct(command.seq, command.time_us, part)
+        if part.event.time_us < self._early.start_us:
+            self._early.add(part.event, part.units)
+
+
+def _shares(candidates: list[Part], units: int) -> Iterator[Part]:
+    """Divide a partial correction among the parts that it may mean, in their booked order.
+
+    No event goes beyond 0 or its booked units, so that several corrections use them up in turn.
+    """
+    *others, last = candidates
+    for part in others:
+        event = part.event
+        if event.overwrites:
+            continue  # Of several overwrites in one command, the last one has prevailed.
+        share = _limited(units, -part.units)
+        share = _limited(event.units + share, event.booked) - event.units
+        if share:
+            yield Part(event, share, 0)
+            units -= share
+    if units:
+        yield Part(last.event, units, 0)
+
+
+def _limited(units: int, limit: int) -> int:
+    """Return the number between 0 and `limit` that is nearest to `units`."""
+    return max(min(0, limit), min(units, max(0, limit)))

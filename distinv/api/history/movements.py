@@ -1,0 +1,170 @@
+"""The movements in a range of the history, each with its causes and its unit at booking.
+
+The reader keeps a `Balance` for each level, so its memory does not grow with the history.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from functools import partial
+
+import msgspec
+
+from distinv._util.messages import Message
+from distinv.api import paging, query_builders
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.reading import history_changed
+from distinv.api.history.stock import OnHand, read_stock
+from distinv.api.history.units import Measure, items_at
+from distinv.errors import InvalidRequest, Unavailable
+from distinv.inventory.protocol.causes import Breakdown, evident_breakdown
+from distinv.inventory.protocol.kinds import Kind
+
+_REVERSE = Kind.REVERSE.value  # Looking up a member of an enum is slow.
+
+
+class Balance(msgspec.Struct, eq=False, gc=False):
+    """The stock of one level in one measure, since the start of the range."""
+
+    number: int
+    """The index in `MovementReader.balances`."""
+    level: int
+    """The number of the level's first balance."""
+    sku: str
+    location: str
+    measure: Measure | None
+    """None stands for the measure at the start, until `find_first_measures` has looked it up.
+
+    The history records only an item's new measure, which often equals the first one. The level
+    then has two balances, and only their sum is meaningful.
+    """
+    opening: int
+    change: int = 0
+
+
+class Movement(msgspec.Struct, gc=False):
+    """A ledger entry."""
+
+    effect: PastEffect
+    step: int
+    """The position of the effect in its command, from 1."""
+    line: int
+    """The index of the entry in `effect.lines`."""
+    balance: Balance
+    breakdown: Breakdown
+
+
+def servers_too_old() -> InvalidRequest:
+    return InvalidRequest(
+        Message("a stock report requires servers of release 0.5 or later; upgrade all servers")
+    )
+
+
+class MovementReader:
+    """Follows all commands after a seq. Call `read` for each of them in order, and then `close`."""
+
+    def __init__(self, backend: Backend, after_seq: int) -> None:
+        self._backend = backend
+        self._after_seq = after_seq
+        self.balances: list[Balance] = []
+        self._current: dict[tuple[str, str], Balance] = {}
+        self._measures: dict[str, Measure] = {}
+        """The measures of the items that a command in the range has put or deleted."""
+
+    async def read(self, command: PastCommand) -> list[Movement]:
+        movements = []
+        has_reversal = False
+        for step, effect in enumerate(command.effects, 1):
+            if effect.item is not None:
+                self._measures[effect.item.sku] = Measure.of(effect.item)
+            if not effect.lines or not effect.moves_stock:
+                continue
+            if effect.kind == _REVERSE:
+                has_reversal = True
+            kind = effect.kind_name
+            reason = effect.reason
+            for index, line in enumerate(effect.lines):
+                balance = self._current.get((line.sku, line.location))
+                if balance is None or balance.measure != self._measures.get(line.sku):
+                    balance = self._open(line.sku, line.location, line.on_hand - line.delta)
+                balance.change += line.delta
+                breakdown = evident_breakdown(kind, reason, line.delta)
+                movements.append(Movement(effect, step, index, balance, breakdown))
+        if has_reversal or command.facts:
+            await self._explain(command, movements)
+        return movements
+
+    def _open(self, sku: str, location: str, on_hand: int) -> Balance:
+        number = len(self.balances)
+        balance = Balance(number, number, sku, location, self._measures.get(sku), on_hand)
+        if previous := self._current.get((sku, location)):
+            balance.level = previous.level
+            balance.opening = 0
+        self._current[sku, location] = balance
+        self.balances.append(balance)
+        return balance
+
+    async def _explain(self, command: PastCommand, movements: list[Movement]) -> None:
+        """Take the breakdowns from the server, which traces each reversal to its original."""
+        if command.facts:
+            entries = list(command.entries())
+        else:  # The facts did not fit into the response, but the ledger has them in pages.
+            listing = partial(query_builders.ledger, since=command.seq, until=command.seq)
+            entries = [entry async for entry in paging.rows(self._backend, listing)]
+        if len(entries) != len(movements):
+            raise history_changed()
+        for movement, entry in zip(movements, entries, strict=True):
+            if movement.effect.reverses and entry.reverses is None:
+                raise servers_too_old()  # The client has moved to another server.
+            if sum(entry.breakdown.values()) != entry.delta:
+                raise _does_not_add_up(entry.sku)
+            movement.breakdown = dict(entry.breakdown)
+
+    async def close(self, last_seq: int) -> None:
+        """Add the levels that did not move, and check the others against the stock at the end."""
+        closing: dict[int, int] = {}
+
+        def put(levels: Iterable[OnHand]) -> None:
+            for sku, location, on_hand in levels:
+                if on_hand:
+                    balance = self._current.get((sku, location))
+                    if balance is None:
+                        balance = self._open(sku, location, on_hand)
+                    closing[balance.level] = on_hand
+
+        await read_stock(self._backend, last_seq, put)
+        for balance in self.balances:
+            explained = balance.opening + balance.change
+            closing[balance.level] = closing.get(balance.level, 0) - explained
+        for level, unexplained in closing.items():
+            if unexplained:
+                raise _does_not_add_up(self.balances[level].sku)
+
+    async def find_first_measures(self, needed: Iterable[Balance]) -> dict[tuple[str, str], str]:
+        """Give these balances their measures. Return the names that it found, by SKU and unit."""
+        unknown = [balance for balance in needed if balance.measure is None]
+        by_sku: defaultdict[str, list[Balance]] = defaultdict(list)
+        for balance in self.balances:
+            if balance.opening:
+                by_sku[balance.sku].append(balance)
+
+        def stock_of(sku: str) -> dict[str, int]:
+            return {balance.location: balance.opening for balance in by_sku[sku]}
+
+        skus = [balance.sku for balance in unknown]
+        items = await items_at(self._backend, self._after_seq, skus, stock_of)
+        for balance in unknown:
+            balance.measure = items[balance.sku].measure
+        return {(sku, item.measure.unit): item.name for sku, item in items.items()}
+
+
+def _does_not_add_up(sku: str) -> Unavailable:
+    return Unavailable(
+        Message(
+            "the movements of {sku!r} do not add up to its closing stock; export again, and run "
+            "`distinv verify` if that fails too",
+            sku=sku,
+        )
+    )
