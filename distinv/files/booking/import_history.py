@@ -6,6 +6,7 @@ of an undo, so an undo can be repeated or resumed at any time and from any machi
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
 
@@ -15,7 +16,7 @@ from distinv._util.messages import Message
 from distinv._util.progress import report
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.history.names import Kind
+from distinv.api.history.names import RETURNED, Kind
 from distinv.api.history.reading import (
     archived_to,
     command_pages,
@@ -237,13 +238,36 @@ class ImportHistory:
         run = self.run
         for effect in command.effects:
             if effect.reverses in run.movements:
-                # The import has returned a part of its own sale, so less remains to be undone.
+                # A cancellation corrects the import's own sale, so less remains to be undone.
+                if effect.about.reason == RETURNED:
+                    self._add_own_return(command.seq, effect)
                 self._read_reversal(command.seq, effect, restores=False)
                 continue
             self._add_movement(command.seq, command.seq, effect)
             self._add_catalog_change(effect)
             if effect.is_operation and effect.stocktake is not None:
                 run.stocktake = effect.stocktake.id
+        self._add_offsetting(command)
+
+    def _add_own_return(self, seq: int, effect: PastEffect) -> None:
+        """Remember a return of the import's own sale. Both count in reports until reversed."""
+        self._add_movement(seq, seq, effect)
+        for line in effect.lines:
+            own_sales = self.run.movements[seq].own_sales
+            own_sales.setdefault((line.sku, line.location), Counter())[effect.reverses] += (
+                line.delta
+            )
+
+    def _add_offsetting(self, batch: PastCommand) -> None:
+        """Remember the adjustments that left a level unchanged, which no reversal can name."""
+        for effect in batch.effects:
+            if effect.kind != Kind.ADJUST:
+                continue
+            for line in effect.lines:
+                level = line.sku, line.location
+                movement = self.run.movements[batch.seq]
+                if not movement.booked[level] and not movement.moved[level]:
+                    self.run.offsetting[level, effect.about.reference] += line.delta
 
     def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
         """Forget a run of unmarked, numbered sales once the real import moves stock.
@@ -312,7 +336,10 @@ class ImportHistory:
         run.is_undone = True
         for effect in effects:
             for line in effect.lines:
-                run.taken_back[line.sku, line.location] += line.delta
+                level = line.sku, line.location
+                run.taken_back[level] += line.delta
+                if effect.kind == Kind.ADJUST:
+                    run.offsetting[level, effect.about.reference] += line.delta
             item = effect.item
             # An unchanged item is only the no-op that marks the import as undone.
             if item is not None and not is_same(item, self.items.get(item.sku)):
@@ -376,22 +403,28 @@ class ImportHistory:
         is_replacement = effect.reverses in run.exchanges and all(
             line.delta >= 0 for line in effect.lines
         )
+        movement = run.movements.get(effect.reverses)
         if effect.reverses in run.reversals and not restores and not is_replacement:
             # Before protocol 4, the batch stayed reversed, so this command takes its place.
             self._add_movement(seq, effect.reverses, effect)
-        elif effect.reverses in run.movements:
+            if movement is not None and movement.own_sales:
+                _update_done(movement, effect)
+        elif movement is not None:
             run.reversals.add(seq)
-            movement = run.movements[effect.reverses]
-            # The history states totals, which fall when a reversal is reversed.
-            totals = effect.reversed_so_far
-            if totals is None:
-                totals = dict.fromkeys(movement.moved, LIMITS.level_max)
-            movement.done = totals
+            _update_done(movement, effect)
 
     def unit_of(self, sku: str) -> tuple[str, int] | None:
         """Return an item's unit and scale at this point of the history, if they are known."""
         item = self.items.get(sku)
         return None if item is None else (item.unit, item.scale)
+
+
+def _update_done(movement: Movement, reversal: PastEffect) -> None:
+    """Take over the totals that the history states. They fall when a reversal is reversed."""
+    totals = reversal.reversed_so_far
+    if totals is None:
+        totals = dict.fromkeys(movement.moved, LIMITS.level_max)
+    movement.done = totals
 
 
 def _is_numbered_sale(batch: BatchId, command: PastCommand) -> bool:

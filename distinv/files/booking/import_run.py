@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from attrs import Factory, define
@@ -37,6 +38,8 @@ class Movement:
     """Like `moved`, but including what a count had absorbed. A count without a variance has 1."""
     times_us: dict[Key, int] = Factory(dict)
     """The time at which the last change of each level happened."""
+    own_sales: dict[Key, Counter[int]] = Factory(dict)
+    """If the command returns goods that the same import sold, their units by level and sale."""
 
     def left(self, level: Key) -> int:
         """Return the number of booked units that can still be reversed."""
@@ -50,6 +53,10 @@ class Movement:
             if left > 0:
                 changes[level] = -left if moved > 0 else left
         return changes
+
+    def add_done(self, level: Key, units: int) -> None:
+        """Count units as reversed, or with a negative number as reversible again."""
+        self.done[level] = abs(self.booked[level]) - self.left(level) + units
 
     @property
     def is_batch(self) -> bool:
@@ -122,6 +129,8 @@ class Run:
         """The stocktake in which the import recorded counts."""
         self.movements: dict[int, Movement] = {}
         """The movements by seq."""
+        self.offsetting: Counter[tuple[Key, str]] = Counter()
+        """Remaining adjustments that cancel out within a batch, by level and reference."""
         self.reversals: set[int] = set()
         """Seqs of the commands that have reversed a movement, including those of the undo."""
         self.exchanges: set[int] = set()
@@ -151,7 +160,34 @@ class Run:
         changes: Counter[Key] = Counter()
         for movement in self.movements.values():
             changes.update(movement.owed())
+            for level in movement.own_sales:
+                for sale, units in self._sales_behind(movement, level, movement.left(level)):
+                    if sale.moved[level]:  # Otherwise, a count had absorbed the sale.
+                        changes[level] += units
         return changes
+
+    def own_returns(self) -> list[Movement]:
+        """Return the import's returns of its own sales, unless they have been reversed."""
+        return [
+            movement
+            for movement in self.movements.values()
+            if any(map(movement.left, movement.own_sales))
+        ]
+
+    def assume_reversed(self, movement: Movement, level: Key, units: int) -> None:
+        """Record a reversal that a dry run does not send."""
+        movement.add_done(level, units)
+        for sale, share in self._sales_behind(movement, level, units):
+            sale.add_done(level, -share)
+
+    def _sales_behind(
+        self, movement: Movement, level: Key, units: int
+    ) -> Iterator[tuple[Movement, int]]:
+        """Yield the sales that get units back if those of an own return are reversed."""
+        for seq, returned in movement.own_sales.get(level, Counter()).items():
+            share = min(units, returned)
+            units -= share
+            yield self.movements[seq], share
 
     def add_reset(self, level: Key, reset: Reset) -> None:
         """Remember a reset if the import named its level, using bounded memory."""

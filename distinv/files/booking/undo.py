@@ -8,6 +8,7 @@ which includes the undo's own earlier commands.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import product
 
@@ -23,6 +24,7 @@ from distinv.errors import (
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
+    PermissionDenied,
     QuantityExceeded,
     Rejected,
     StaleVersion,
@@ -33,14 +35,13 @@ from distinv.files.booking.batches import BATCH_ROWS
 from distinv.files.booking.import_history import (
     ImportHistory,
 )
+from distinv.files.booking.import_run import Movement
 from distinv.files.booking.importing import ATTEMPTS_MAX, in_parts
 from distinv.files.booking.marks import undo_reference, undone_key
 from distinv.files.booking.undo_items import ItemUndo
 from distinv.files.booking.undo_levels import LevelUndo
 from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.commands import (
-    Adjust,
-    LineRow,
     Metadata,
     Operation,
     PutItem,
@@ -55,6 +56,8 @@ _BATCH_ITEMS = 50
 """Maximum number of items per command."""
 
 _SEQS_SHOWN = 10
+_ROUNDS_MAX = 100
+"""Limit for undoing returns, in case a level has a gram left and a ton was returned."""
 
 _MAY_PASS = (
     AlreadyExists,
@@ -172,14 +175,51 @@ class _Undo:
 
     async def _undo_movements(self) -> None:
         """Reverse the changes of stock. Mark the import as undone even if none can be reversed."""
+        await self._reverse_all_but_own_returns()
+        await self._undo_own_returns()
+        await self._undo_offsetting()
+        if returns := self._history.run.own_returns():
+            note = Message(
+                "some of the file's returns could not be reversed, so their units still count as "
+                "sold and returned (seq {seqs})",
+                seqs=_listed([movement.seq for movement in returns]),
+            )
+            self._notes.append(note)
+        await self._apply(self._plan_mark)
+
+    async def _undo_own_returns(self) -> None:
+        """Reverse the file's returns, and then the units of its sales that they had taken.
+
+        Each step is a command of its own, so that importers of earlier releases can follow it. The
+        first step borrows its units from the stock, so a low stock needs several rounds.
+        """
+        for _ in range(_ROUNDS_MAX):
+            returns = self._history.run.own_returns()
+            done_before = [dict(movement.done) for movement in returns]
+            with suppress(PermissionDenied):  # The right to undo sales may not cover returns.
+                await self._reverse(returns)
+            if done_before == [movement.done for movement in returns]:
+                return
+            await self._reverse_all_but_own_returns()
+
+    async def _undo_offsetting(self) -> None:
+        offsetting = self._history.run.offsetting
+        levels = dict.fromkeys(level for (level, _), units in offsetting.items() if units)
+        for group in in_parts(levels, lambda level: 1, BATCH_ROWS):
+            with suppress(PermissionDenied, Rejected):  # The stock is right without this step.
+                await self._apply(partial(self._levels.plan_offsetting, group))
+
+    async def _reverse_all_but_own_returns(self) -> None:
         movements = self._history.run.movements.values()
+        await self._reverse([movement for movement in movements if not movement.own_sales])
+
+    async def _reverse(self, movements: Sequence[Movement]) -> None:
         groups = in_parts(movements, lambda movement: len(movement.moved), BATCH_ROWS)
         # Increases come first, because a decrease in another group may need their units.
         steps = list(product((+1, 0, -1), groups))
         for done, (sign, group) in enumerate(steps):
             report(Message("undoing the import"), done, len(steps))
             await self._apply(partial(self._levels.plan, group, sign))
-        await self._apply(self._plan_mark)
 
     async def _undo_items(self) -> None:
         """Revert the items. That leaves no ledger entry, so a fixed key records the undo first."""
@@ -304,8 +344,7 @@ class _Undo:
         if not run.movements:
             return [PutItem(item.sku, if_version=item.version, about=self._about)]
         # An import of stock looks for the mark in the ledger, so this books an entry of 0 units.
-        lines = LineRow(item.sku, 1), LineRow(item.sku, -1)
-        return [Adjust(lines, location, self._about)]
+        return [self._levels.no_op((item.sku, location))]
 
     async def _level_for_mark(self) -> Key:
         """Choose a SKU and an existing location for the no-op, preferably the import's own."""

@@ -5,9 +5,11 @@ The undo asks for a plan, sends it, reads the history, and asks again until the 
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice, starmap
+
+from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.api import query_builders
@@ -16,11 +18,14 @@ from distinv.errors import InsufficientStock, Rejected
 from distinv.files.booking.batches import BATCH_ROWS
 from distinv.files.booking.import_run import Movement, Run
 from distinv.files.checking.preview import Key
-from distinv.inventory.protocol.commands import LineRow, Metadata, Operation, ReverseLines
+from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation, ReverseLines
 from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Remainder
+
+_PAIRS_MAX = 50
+"""Pairs of adjustments per command. Each has two references, which may be long."""
 
 
 class LevelUndo:
@@ -55,12 +60,55 @@ class LevelUndo:
         for movement, changes in zip(group, owed, strict=True):
             feasible = self._feasible(movement, changes, levels, room)
             if self._dry_run:
-                self.planned.update(feasible)
-            if feasible and lines_left:
+                self._assume(movement, feasible)
+            elif feasible and lines_left:
                 lines = tuple(islice(self._lines(movement, feasible), lines_left))
                 operations.append(ReverseLines(movement.seq, lines, about=self._about))
                 lines_left -= len(lines) or 1
         return operations
+
+    def _assume(self, movement: Movement, changes: Mapping[Key, int]) -> None:
+        """Continue a dry run as if a reversal had made these changes."""
+        self.planned.update(changes)
+        owed = movement.owed()
+        for key, change in changes.items():
+            is_complete = change == owed.get(key, 0)
+            units = max(abs(change), movement.left(key)) if is_complete else abs(change)
+            self._run.assume_reversed(movement, key, units)
+
+    async def plan_offsetting(self, levels: Collection[Key]) -> Sequence[Operation]:
+        """Plan the opposite of adjustments such as +5 for one reference and -5 for another.
+
+        This changes no stock, but takes the units off the references.
+        """
+        usable = await self._reversible_levels(levels)
+        changes: defaultdict[Key, dict[str, int]] = defaultdict(dict)
+        for (key, reference), units in self._run.offsetting.items():
+            if units and key in usable:
+                changes[key][reference] = -units
+        pairs = chain.from_iterable(starmap(self._opposite_pairs, changes.items()))
+        operations = list(chain.from_iterable(islice(pairs, _PAIRS_MAX)))
+        if not operations:
+            return ()
+        # The reference of its first operation tells to which undo a command belongs.
+        return [self.no_op(next(iter(changes))), *operations]
+
+    def _opposite_pairs(self, key: Key, changes: Mapping[str, int]) -> Iterator[list[Operation]]:
+        """Divide changes that add up to 0 into pairs of an increase and an equal decrease."""
+        sku, location = key
+        increases = +Counter(changes)
+        decreases = -Counter(changes)
+        for raised, lowered in zip(increases, decreases):  # The next plan has the rest.
+            units = min(increases[raised], decreases[lowered], LIMITS.quantity_max)
+            yield [
+                Adjust((LineRow(sku, units),), location, replace(self._about, reference=raised)),
+                Adjust((LineRow(sku, -units),), location, replace(self._about, reference=lowered)),
+            ]
+
+    def no_op(self, key: Key) -> Operation:
+        """Return an operation that books a ledger entry of 0 units under the undo's reference."""
+        sku, location = key
+        return Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, self._about)
 
     def _feasible(
         self,
@@ -177,7 +225,6 @@ class LevelUndo:
     def remainders(self) -> list[Remainder]:
         """Return the changes that the undo could not make, each with its reason."""
         owed = self._run.owed()
-        owed.subtract(self.planned)
         reasons = {}
         for key, obstacle in self._obstacles.items():
             if not owed[key]:

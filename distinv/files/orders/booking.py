@@ -424,7 +424,7 @@ class OrderBooking:
             for sale in self._ledger.balance(reference).sold_by:
                 if sale.import_id == self._job.import_id:
                     own_sales.add(sale.seq)
-        # An undo skips a command that reverses the import's own sale, because the two cancel out.
+        # An undo may skip a command that reverses the import's own sale, as the two cancel out.
         # Such a command must therefore do nothing else, not even move goods to another location.
         if all(back.seq in own_sales and not back.changes_location for back in plan.back):
             return plan

@@ -1,0 +1,148 @@
+"""After `undo_import`, the ledger adds up as if the import had not happened."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+from support.checked_store import intercept
+from support.counting_shop import Shop, at
+from support.sweeps import sweep
+from test_import_orders import UNDERSTOOD
+
+from distinv import PermissionDenied
+
+RETURNS = "reference,sku,quantity,returned_quantity"
+PLAIN = "reference,sku,quantity"
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with Shop(tmp_path) as store:
+        yield store
+        assert store.machine.problems() == []
+
+
+def books(shop, **filters):
+    """Return the sum of each cause at each level."""
+    sums = Counter()
+    for entry in shop.iter_ledger(**filters):
+        assert sum(entry.breakdown.values()) == entry.delta
+        for cause, units in entry.breakdown.items():
+            sums[entry.sku, entry.location, cause] += units
+    return {key: units for key, units in sums.items() if units}
+
+
+def undo(shop, imported):
+    """Undo an import, and check that a dry run predicts the result."""
+    assert imported.errors == ()
+    preview = shop.undo_import(imported.import_id, dry_run=True)
+    report = shop.undo_import(imported.import_id)
+    assert (preview.changes, preview.remaining) == (report.changes, report.remaining)
+    assert preview.notes == report.notes
+    return report
+
+
+def random_orders(random):
+    rows = [f"{RETURNS},cancelled_quantity"]
+    for reference in random.sample("1234", 3):
+        for sku in random.sample("ABC", random.randint(1, 2)):
+            quantity = random.randint(1, 4)
+            returned = random.randint(0, quantity)
+            cancelled = random.choice([0, 0, quantity - returned])
+            rows.append(f"{reference},{sku},{quantity},{returned},{cancelled}")
+    return rows
+
+
+@pytest.mark.parametrize("case", [name for name in UNDERSTOOD if "errors" not in name])
+def test_undo_import_of_orders_restores_every_cause(shop, case):
+    headings, rows, _ = UNDERSTOOD[case]
+    rows = [headings, *[row.replace("_", " ") for row in rows.split()]]
+    before = books(shop)
+    imported = shop.load("orders", *rows)
+    once = books(shop)
+    for _ in range(2):
+        assert undo(shop, imported).remaining == ()
+        assert books(shop) == before
+        imported = shop.load("orders", *rows)
+        assert books(shop) == once
+
+
+@pytest.mark.parametrize("seed", sweep(range(30), default=3))
+def test_undo_import_of_changed_orders_restores_every_cause(shop, seed):
+    random = Random(seed)
+    shop.load("orders", *random_orders(random))
+    before = books(shop)
+    rows = random_orders(random)
+    imported = shop.load("orders", *rows, changed_orders="update")
+    once = books(shop)
+    assert undo(shop, imported).remaining == ()
+    assert books(shop) == before
+    shop.load("orders", *rows, changed_orders="update")
+    assert books(shop) == once
+
+
+def test_undo_import_reverses_returns_with_little_stock(shop):
+    imported = shop.load("orders", RETURNS, "1,A,3,3", "2,A,2,2")
+    shop.ship({"A": 30})
+    report = undo(shop, imported)
+    assert (report.changes, report.remaining) == ((), ())
+    assert "still count as sold and returned" in report.notes[0]
+    shop.receive({"A": 2})
+    assert undo(shop, imported).changes == ()
+    assert books(shop, sku="A") == {("A", "main", "received"): 32, ("A", "main", "sold"): -30}
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, PermissionDenied])
+@pytest.mark.parametrize("sent_before", [1, 2])
+def test_undo_import_resumes_between_a_sale_and_its_return(shop, error, sent_before):
+    before = books(shop)
+    imported = shop.load("orders", RETURNS, "1,A,5,2")
+    stop_at = [shop.seq + sent_before]
+
+    def send(original, *arguments):
+        if shop.seq in stop_at:
+            raise error("stopped")
+        return original(*arguments)
+
+    intercept(shop, "send", send)
+    if (error, sent_before) == (PermissionDenied, 1):
+        assert shop.undo_import(imported.import_id).remaining == ()
+        assert shop.stock() == [30]
+    else:
+        with pytest.raises(error):
+            shop.undo_import(imported.import_id)
+    stop_at.clear()
+    undo(shop, imported)
+    assert books(shop) == before
+
+
+@pytest.mark.parametrize("counted_first", [False, True])
+@pytest.mark.parametrize("hour", [8, 10, 12])
+def test_undo_import_of_a_sale_and_its_return_leaves_the_counted_stock(shop, hour, counted_first):
+    if counted_first:
+        shop.count(20, occurred_at=at(hour))
+    rows = f"1,A,5,{at(9).isoformat()}", f"1-R,A,-2,{at(11).isoformat()}"
+    imported = shop.load("orders", f"{PLAIN},occurred_at", *rows)
+    if not counted_first:
+        shop.count(20, occurred_at=at(hour))
+    undo(shop, imported)
+    assert shop.stock() == [20]
+
+
+def test_undo_import_takes_adjustments_that_cancel_out_off_their_references(shop):
+    imported = shop.load("adjust", PLAIN, "X,A,5", "Y,A,-3", "Z,A,-2")
+    shop.ship({"A": 30})
+    for _ in range(2):
+        assert undo(shop, imported).changes == ()
+        assert [books(shop, reference=reference) for reference in "XYZ"] == [{}, {}, {}]
+
+
+def test_undo_import_of_returns_keeps_the_stock_right_under_protocol_3(tmp_path, monkeypatch):
+    monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 3)
+    with Shop(tmp_path) as shop:
+        assert shop.machine.cluster_settings.protocol == 3
+        for _ in range(3):
+            imported = shop.load("orders", RETURNS, "1,A,5,2", "2,B,2,2")
+            assert shop.stock("AB") == [27, 30]
+            assert undo(shop, imported).remaining == ()
+            assert shop.stock("AB") == [30, 30]
