@@ -22,7 +22,7 @@ from distinv._util.times import (
 from distinv.cli.main import main
 from distinv.credentials import make_claims
 from distinv.inventory.state.moments import check_not_a_date
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 
 BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"
 SANTIAGO = "<-04>4<-03>,M9.1.6/24,M4.1.6/24"
@@ -139,7 +139,7 @@ def test_date_without_hyphens_is_not_taken_for_a_future_seq(
 def test_seq_that_looks_like_a_date_is_valid_if_the_history_has_it() -> None:
     check_not_a_date(20251025, 20251024, ())
     with pytest.raises(InvalidRequest, match="no seq"):
-        check_not_a_date(20251025, 10**9, [Skip(5, 10**9, 0, 0)])
+        check_not_a_date(20251025, 10**9, [SkippedRange(5, 10**9, 0, 0)])
 
 
 def test_import_rejects_a_line_in_the_repeated_hour(tmp_path: Path) -> None:

@@ -117,17 +117,17 @@ distinv/inventory/database/table.py
  3. The rows up to `Summary.last` have checksums.
     inventory/test_table_conversion.py::test_rows_up_to_the_last_converted_one_are_checked
 
-distinv/inventory/state/heir_index.py
- 1. Every heir in the indexed range is listed under its references.
-    inventory/test_heir_index.py::test_random_histories_list_every_heir
+distinv/inventory/state/inheritance_index.py
+ 1. Every reversal in the indexed range is listed under its references.
+    inventory/test_inheritance_index.py::test_random_histories_list_every_reversal
  2. A crash loses no entry.
-    inventory/test_heir_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
-    inventory/test_heir_index.py::test_damaged_index_fails_a_page_but_no_undo
- 3. An heir builds on the entries of its originals.
-    inventory/test_heir_index.py::test_page_needs_no_search_even_for_an_unwritten_undo
+    inventory/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
+    inventory/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
+ 3. A reversal builds on the entries of its originals.
+    inventory/test_inheritance_index.py::test_page_needs_no_search_even_for_an_unwritten_undo
  4. Neither an outcome nor the digest depends on the index.
-    inventory/test_heir_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
-    inventory/test_heir_index.py::test_damaged_index_fails_a_page_but_no_undo
+    inventory/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
+    inventory/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
 
 distinv/inventory/state/horizon.py
  1. Archived history is absent at once, even while its rows remain.

@@ -231,7 +231,7 @@ def test_restored_store_continues_after_the_numbers_that_it_has_skipped(tmp_path
         log.machine.skip_numbers(RESTORED_US)
         if restarts:
             log.reopen()
-        (skip,) = log.machine.skips
+        (skip,) = log.machine.skipped_ranges
         cart = log.run(calls.reserve({"A": 1}))
         assert (cart.version, cart.id) == (skip.seq + 1, skip.reservation + 1)
         assert log.run(calls.open_count()).id == skip.count + 1

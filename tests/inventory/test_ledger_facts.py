@@ -54,7 +54,7 @@ def booked(history, *steps):
 
 def stocked(protocol=5, **limits):
     history = History(protocol, **limits)
-    history.machine.flush()  # From protocol 5 on, this completes the index of heirs.
+    history.machine.flush()  # From protocol 5 on, this completes the index of inherited references.
     history.run(calls.put_location("attic"), receive(1_000))
     return history
 

@@ -20,9 +20,9 @@ from distinv.web.page.upload_layouts import layouts_of
 
 STATE_OF_SCHEMA_7 = """
 index ballot hash time_us seq keys digest_sum voters_index voters_ballot voters keys_recorded_from
-protocol limits keys_forgotten_to revoked skips dropped_keys indexed_after keys_expired_us horizon
-archived_before plugins chosen_limits summaries open_rows last_row history_digest salvage
-repeated_commits landmarks_after heirs_missing_from
+protocol limits keys_forgotten_to revoked skipped_ranges dropped_keys indexed_after keys_expired_us
+horizon archived_before plugins chosen_limits summaries open_rows last_row history_digest salvage
+repeated_commits landmarks_after inheritance_missing_from
 """
 
 LAYOUT_OF_0_5 = """

@@ -26,7 +26,7 @@ from distinv import (
 from distinv.api.backend import backend_of
 from distinv.cli.doctor.diagnosis import diagnose
 from distinv.inventory.protocol.commands import session_key
-from distinv.inventory.state.numbering import count_back, is_lost, with_skip
+from distinv.inventory.state.numbering import count_back, is_lost, with_skipped_range
 from distinv.runtime import driver
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
@@ -387,24 +387,26 @@ class TestBuiltInLog:
 @pytest.mark.parametrize("second_backup", [(50, 7, 2), (40, 5, 1), (60, 9, 3)])
 def test_second_restore_skips_numbers_issued_by_the_first(second_backup):
     now_us = 1_800_000_000_000_000
-    (first,) = with_skip((), 50, 7, 2, now_us)
-    (second,) = with_skip((), *second_backup, now_us + 10_000_000)
+    (first,) = with_skipped_range((), 50, 7, 2, now_us)
+    (second,) = with_skipped_range((), *second_backup, now_us + 10_000_000)
     assert is_lost([second], first.seq + 50_000)
     assert second.reservation > first.reservation + 1_000
     assert second.count > first.count + 50
 
 
 def test_skipped_seqs_do_not_count_as_commands():
-    skips = with_skip(with_skip((), 50, 0, 0, 0), 50, 0, 0, 0)
-    skips = with_skip(skips, skips[0].seq + 10, 0, 0, 0)
-    newest = skips[1].seq + 5
-    assert [count_back(skips, newest, n) for n in (5, 15, 20, 99)] == [
-        skips[1].after_seq,
+    skipped_ranges = with_skipped_range(with_skipped_range((), 50, 0, 0, 0), 50, 0, 0, 0)
+    skipped_ranges = with_skipped_range(skipped_ranges, skipped_ranges[0].seq + 10, 0, 0, 0)
+    newest = skipped_ranges[1].seq + 5
+    assert [count_back(skipped_ranges, newest, n) for n in (5, 15, 20, 99)] == [
+        skipped_ranges[1].after_seq,
         50,
         45,
         0,
     ]
-    assert [is_lost(skips, seq) for seq in (50, 51, skips[0].seq + 1, newest)] == [0, 1, 0, 0]
+    assert [
+        is_lost(skipped_ranges, seq) for seq in (50, 51, skipped_ranges[0].seq + 1, newest)
+    ] == [0, 1, 0, 0]
 
 
 def test_watch_token_fails_after_store_file_is_rolled_back(tmp_path):

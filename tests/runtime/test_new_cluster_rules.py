@@ -45,7 +45,10 @@ def test_restore_is_durable_and_skips_the_numbers_of_the_old_cluster(backup, tmp
     assert syncs.has_content(info.path)
     assert syncs.has_name(info.path)
     assert syncs.has_name(tmp_path / "node")
-    assert ([skip.after_seq for skip in state_of(info.path).skips], info.warning) == ([3], "")
+    assert ([skip.after_seq for skip in state_of(info.path).skipped_ranges], info.warning) == (
+        [3],
+        "",
+    )
     assert {"writing to disk", "creating the cluster"} <= phases
 
 
@@ -54,7 +57,7 @@ def test_numbers_continue_on_request_or_if_no_cluster_has_issued_any(backup, tmp
         store.put_item("MUG")
     local = create_data_dir(tmp_path / "store", tmp_path / "new" / "local", "node", "shop")
     kept = restore(backup, tmp_path / "kept", keep_numbers=True)
-    assert state_of(local.path).skips == state_of(kept.path).skips == ()
+    assert state_of(local.path).skipped_ranges == state_of(kept.path).skipped_ranges == ()
 
 
 def test_outvoted_store_is_refused_before_anything_is_written(log, tmp_path):

@@ -17,7 +17,7 @@ from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.state.horizon import Horizon, Salvage
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 from distinv.model import datetime_of
 from distinv.runtime.maintenance import derived_rows
 from distinv.runtime.maintenance.rewind import Dropped, check_until, rewind
@@ -68,7 +68,7 @@ def test_rewound_store_has_the_rows_that_it_had_after_its_last_command(log, back
     assert rewind(store, seq + 1) == Dropped(13 - seq, 13, time_of(15))
     assert contents(store) == contents(log.store(tmp_path / "earlier", seq + 2))
     assert read_with(store, first_problem) is None
-    assert state_of(store).skips == (Skip(seq, 13, 4, 2),)
+    assert state_of(store).skipped_ranges == (SkippedRange(seq, 13, 4, 2),)
     assert rows_of(store, "sessions") == {"sessions": []}
 
 
@@ -151,6 +151,6 @@ def test_new_keys_do_not_expire_at_the_time_to_which_the_store_returns(backup, t
 def test_second_rewind_to_the_same_point_skips_its_numbers_once(backup, tmp_path):
     store = shutil.copy(backup, tmp_path / "copy")
     rewind(store, 7)
-    skips = state_of(store).skips
+    skipped_ranges = state_of(store).skipped_ranges
     rewind(store, 7)
-    assert state_of(store).skips == skips
+    assert state_of(store).skipped_ranges == skipped_ranges

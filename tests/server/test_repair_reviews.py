@@ -134,7 +134,7 @@ def test_scrub_pauses_briefly_after_a_step_and_long_after_a_pass(rig):
 
 def test_upgrade_ends_the_pause_of_the_scrub(rig):
     review(rig, START + INTERVAL)
-    rig.machine.cluster_settings = ClusterSettings(Since.HEIR_INDEX)
+    rig.machine.cluster_settings = ClusterSettings(Since.INHERITANCE_INDEX)
     review(rig, START + INTERVAL + 1)
     review(rig, START + INTERVAL + 2)
     assert rig.machine.scrubs == 2

@@ -195,18 +195,18 @@ class EntryApplier:
         self._session_rows = SessionRows(database)
         self._sessions = SessionTable(limits, self._session_rows.read())
         self._reader = Reader(self._tables, self._keys, self._sessions, limits)
-        self._use_skips(state.skips)
+        self._use_skipped_ranges(state.skipped_ranges)
         if state.protocol >= Since.COUNTED_COMMITS:
             table = self._tables.reservations
             table.repeated = state.repeated_commits or RepeatedCommits(table.rows.last)
 
-    def _use_skips(self, skips: tuple[numbering.Skip, ...]) -> None:
+    def _use_skipped_ranges(self, skipped_ranges: tuple[numbering.SkippedRange, ...]) -> None:
         """Continue the seqs and ids after the ranges that restores from a backup have skipped."""
-        self.skips = skips
-        self._reader.skips = skips
-        if not skips:
+        self.skipped_ranges = skipped_ranges
+        self._reader.skipped_ranges = skipped_ranges
+        if not skipped_ranges:
             return
-        newest = skips[-1]
+        newest = skipped_ranges[-1]
         self._execution.skipped_to = newest.seq
         reservations = self._tables.reservations.rows
         reservations.last = max(reservations.last, newest.reservation)
@@ -505,7 +505,9 @@ class EntryApplier:
             self._changed = True
             self._apply_settings(ClusterSettings(NEWEST_PROTOCOL, limits), self.position.index)
             last_ids = self._tables.reservations.rows.last, self._tables.counts.last
-            self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
+            self._use_skipped_ranges(
+                numbering.with_skipped_range(self.skipped_ranges, self.seq, *last_ids, now_us)
+            )
 
     def _open_or_close(
         self, command: OpenCommand | CloseSession, entry: Entry, stamp: int
@@ -640,9 +642,9 @@ class EntryApplier:
     @property
     def _is_backfilling(self) -> bool:
         """Whether the index of inherited references is incomplete, and may be extended now."""
-        if self._tables.ledger.heirs_missing_from is None or self.damage:
+        if self._tables.ledger.inheritance_missing_from is None or self.damage:
             return False
-        return self._marked_protocol >= Since.HEIR_INDEX and self._database.has_checksums
+        return self._marked_protocol >= Since.INHERITANCE_INDEX and self._database.has_checksums
 
     def _advance_backfill(self) -> None:
         """Write, which takes a step of the backfill. Commit only if no flush is to come anyway."""
@@ -653,8 +655,8 @@ class EntryApplier:
             self._changed = True
             self.flush()
 
-    def _index_heirs(self) -> None:
-        index = self._reader.facts.heir_index
+    def _index_inheritance(self) -> None:
+        index = self._reader.facts.inheritance_index
         index.add_new()
         if self._changed and self._is_backfilling:  # `_recover` reloads only a changed state.
             index.backfill()
@@ -761,8 +763,8 @@ class EntryApplier:
         self._session_rows.write(self._sessions.take_changed())
         if self._is_converting:
             convert_rows(self._database)
-        if tables.ledger.new_reversals or tables.ledger.heirs_missing_from is not None:
-            self._index_heirs()
+        if tables.ledger.new_reversals or tables.ledger.inheritance_missing_from is not None:
+            self._index_inheritance()
         state = StoreState(
             *self.position,
             time_us=self.time_us,
@@ -777,7 +779,7 @@ class EntryApplier:
             limits=self.cluster_settings.limits,
             keys_forgotten_to=keys.forgotten_to,
             revoked=tuple(self.revoked.items()),
-            skips=self.skips,
+            skipped_ranges=self.skipped_ranges,
             dropped_keys=self.dropped_keys,
             indexed_after=self._indexed_after,
             keys_expired_us=keys.expired_us,
@@ -789,7 +791,7 @@ class EntryApplier:
             history_digest=tables.ledger.digest,
             salvage=self._database.state.salvage,
             repeated_commits=tables.reservations.repeated,
-            heirs_missing_from=tables.ledger.heirs_missing_from,
+            inheritance_missing_from=tables.ledger.inheritance_missing_from,
         )
         if self._marked_protocol >= Since.LANDMARKS:  # In an upgrade, `_load` chooses the seq.
             state = msgspec.structs.replace(state, landmarks_after=tables.ledger.landmarks_after)

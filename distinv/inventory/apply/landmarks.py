@@ -59,7 +59,7 @@ class Landmarks:
         self._ledger = tables.ledger
         self._read_record = read
         state = tables.database.state
-        too_old_to = count_back(state.skips, tables.ledger.landmarks_after, UNINDEXED_MAX)
+        too_old_to = count_back(state.skipped_ranges, tables.ledger.landmarks_after, UNINDEXED_MAX)
         self._unknown_to = max(tables.ledger.horizon.seq, state.salvage.seq, too_old_to)
         """The commands up to this seq may be archived, lost or too old to search."""
         self._listings: dict[str, _Listing] = {}

@@ -280,7 +280,7 @@ class Timeline:
             raise OperationRejected(Reason.HISTORY_TOO_LONG)
 
     def refund(self, cost: int) -> None:
-        """Give back the cost of a search whose skips were invalid, up to one budget in all.
+        """Give back the cost of a search that skipped too much, up to one budget in all.
 
         Such a search costs no more than the full walk that replaces it. A command whose full walks
         fit the budget is therefore never rejected for having tried to skip.

@@ -33,9 +33,9 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.cells import DIGEST_MODULUS
-from distinv.inventory.state.heir_index import HeirIndex
-from distinv.inventory.state.heir_rows import IS_HEIR_ROW
 from distinv.inventory.state.horizon import NO_HORIZON
+from distinv.inventory.state.inheritance_index import InheritanceIndex
+from distinv.inventory.state.inheritance_rows import IS_INHERITANCE_ROW
 from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex, ReferenceIndex
@@ -71,7 +71,7 @@ def problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
     yield from _run_all(
         _history_problems(database, state),
         index_problems(database, state, limits),
-        _heir_problems(database, state, limits),
+        _inheritance_problems(database, state, limits),
     )
 
 
@@ -174,7 +174,7 @@ def _counter_problems(state: StoreState) -> Iterator[str]:
         yield "the log time is out of range"
     if state.horizon != NO_HORIZON and not _has_possible_horizon(state):
         yield "the archive horizon is out of range"
-    if not 0 <= (state.heirs_missing_from or 0) <= state.seq + 1:
+    if not 0 <= (state.inheritance_missing_from or 0) <= state.seq + 1:
         yield "the end of the index of inherited references is out of range"
     salvage = state.salvage
     largest_id = max(salvage.last_reservation, salvage.last_count)
@@ -312,10 +312,10 @@ def _history_problems(database: Database, state: StoreState) -> Iterator[str]:
     yield from _former_unit_problems(database, replay, replayed_after)
 
 
-def _heir_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
-    if state.heirs_missing_from != 0:
+def _inheritance_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
+    if state.inheritance_missing_from != 0:
         tables = Tables(database, limits, state)
-        yield from HeirIndex(tables, Outlines(tables)).problems()
+        yield from InheritanceIndex(tables, Outlines(tables)).problems()
 
 
 def _finished_before(database: Database, kind: type[Row], seq: int) -> int:
@@ -383,7 +383,7 @@ def _former_unit_problems(database: Database, replay: Replay, after: int) -> Ite
     indexed change may be missing.
     """
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
-    found = set(database.execute(f"{rows} AND NOT {IS_HEIR_ROW}"))
+    found = set(database.execute(f"{rows} AND NOT {IS_INHERITANCE_ROW}"))
     first = min([seq for _, seq in found], default=COUNT_MAX)
     expected = {
         (former_unit_key(item.sku, item.unit, item.scale), seq)

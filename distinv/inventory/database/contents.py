@@ -14,7 +14,7 @@ from distinv.errors import StoreDamaged
 from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.table import Summary, Table, TableDefinition
 from distinv.inventory.state.horizon import NO_HORIZON, NO_SALVAGE, Horizon, Salvage
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
 from distinv.wire.shared_limits import Limit
 
@@ -54,7 +54,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Idempotency keys up to this seq may have expired. Older files store None here."""
     revoked: tuple[tuple[str, Revoked], ...] = ()
     """Revoked credential names."""
-    skips: tuple[Skip, ...] = ()
+    skipped_ranges: tuple[SkippedRange, ...] = ()
     """The range of numbers skipped by each past restore."""
     dropped_keys: tuple[bytes, ...] = ()
     """The fingerprints of cluster keys that no server may accept."""
@@ -80,7 +80,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     repeated_commits: RepeatedCommits | None = None
     landmarks_after: int | None = None
     """Seq after which the reference index lists landmarks, or None before schema 7."""
-    heirs_missing_from: int | None = 0
+    inheritance_missing_from: int | None = 0
     """Seq from which inherited references have yet to be indexed, or None if all are indexed."""
 
     @property

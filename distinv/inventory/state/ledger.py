@@ -23,7 +23,7 @@ from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
 from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
 from distinv.inventory.state.moments import check_not_a_date, pin_of
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 from distinv.inventory.state.tables import Tables
 
 _LAST_LINE = 1 << 40
@@ -36,7 +36,7 @@ def ledger_page(
     query: LedgerQuery,
     last_seq: int,
     limits: Limits,
-    skips: Sequence[Skip],
+    skipped_ranges: Sequence[SkippedRange],
     facts: LedgerFacts | None = None,
 ) -> LedgerPage:
     """Run a ledger query against the state at `last_seq`.
@@ -50,10 +50,10 @@ def ledger_page(
             f"The ledger up to seq {horizon.seq} has been archived. Start after that seq, and read "
             "earlier entries from the archive with `distinv ledger --file`."
         )
-    check_not_a_date(query.since_seq or 0, last_seq, skips)
+    check_not_a_date(query.since_seq or 0, last_seq, skipped_ranges)
     first, last = _bounds(reader, query, horizon.seq + 1, last_seq)
     if isinstance(query, LedgerUntilQuery):
-        last = min(last, pin_of(tables, query.until, last_seq, skips).seq)
+        last = min(last, pin_of(tables, query.until, last_seq, skipped_ranges).seq)
     page = _Page(query, limits, facts)
     if query.sku is not None and query.reference is None:
         _fill_from_item(page, ItemHistory(tables, query, limits), first, last)

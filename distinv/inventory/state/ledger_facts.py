@@ -31,7 +31,7 @@ from distinv.inventory.protocol.queries import (
     row_checksum,
 )
 from distinv.inventory.state.cells import LevelKey
-from distinv.inventory.state.heir_index import HeirIndex
+from distinv.inventory.state.inheritance_index import InheritanceIndex
 from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
@@ -54,7 +54,7 @@ class LedgerFacts:
         self._tables = tables
         self._commands: SizedCache[tuple[int, int], CommandFacts] = SizedCache(_CACHED_BYTES)
         """Facts of recently watched commands, so that only the first subscriber pays for them."""
-        self.heir_index = HeirIndex(tables, self._outlines)
+        self.inheritance_index = InheritanceIndex(tables, self._outlines)
         self._search: ReferenceSearch | None = None
         """The latest search. Without the index, each page would otherwise start from scratch."""
 
@@ -63,7 +63,7 @@ class LedgerFacts:
         return seq, self._tables.ledger.horizon.seq
 
     def search(self, reference: str) -> ReferenceSearch:
-        self.heir_index.add_new()
+        self.inheritance_index.add_new()
         if self._search is None or not self._search.is_valid_for(reference):
             self._search = ReferenceSearch(self._tables.ledger, self._outlines, reference)
         return self._search

@@ -1,8 +1,8 @@
 """Finding the commands with a reference, including the reversals that only inherit it.
 
-`heir_index` lists those reversals. While it is incomplete, and in older schemas, a search follows
-the reversal tables from the oldest commands with the reference on. If the newest entries come
-first, it also scans the ledger from its end.
+`inheritance_index` lists those reversals. While it is incomplete, and in older schemas, a search
+follows the reversal tables from the oldest commands with the reference on. If the newest entries
+come first, it also scans the ledger from its end.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class ReferenceSearch:
         self._reference = reference
         self._last_reversal = ledger.last_reversal
         self._followed_to = ledger.horizon.seq
-        self._heirs: set[int] = set()
+        self._reversals: set[int] = set()
         """The reversals that lead to the reference's commands up to `_followed_to`."""
 
     def is_valid_for(self, reference: str) -> bool:
@@ -43,18 +43,20 @@ class ReferenceSearch:
     def seqs(self, first: int, last: int, *, newest_first: bool) -> Iterator[int]:
         """Iterate over the written commands that may have or inherit the reference."""
         ledger = self._ledger
-        if ledger.heirs_missing_from is not None and ledger.reversal_tables():
+        if ledger.inheritance_missing_from is not None and ledger.reversal_tables():
             search = self._newest_first if newest_first else self._oldest_first
             return search(first, last)
-        heirs = ledger.heirs.seqs_of(self._reference, first, last, newest_first=newest_first)
-        return self._with_booked(heirs, first, last, newest_first)
+        reversals = ledger.inheritance.seqs_of(
+            self._reference, first, last, newest_first=newest_first
+        )
+        return self._with_booked(reversals, first, last, newest_first)
 
     def _with_booked(
-        self, heirs: Iterable[int], first: int, last: int, newest_first: bool
+        self, reversals: Iterable[int], first: int, last: int, newest_first: bool
     ) -> Iterator[int]:
         ledger = self._ledger
         booked = ledger.seqs_of_reference(self._reference, first, last, newest_first=newest_first)
-        return (seq for seq, _ in groupby(merge(booked, heirs, reverse=newest_first)))
+        return (seq for seq, _ in groupby(merge(booked, reversals, reverse=newest_first)))
 
     def _oldest_first(self, first: int, last: int) -> Iterator[int]:
         while first <= last:
@@ -79,16 +81,16 @@ class ReferenceSearch:
             last = start - 1
 
     def _followed(self, first: int, last: int, *, newest_first: bool) -> Iterator[int]:
-        heirs = [seq for seq in self._heirs if first <= seq <= last]
-        return self._with_booked(sorted(heirs, reverse=newest_first), first, last, newest_first)
+        reversals = [seq for seq in self._reversals if first <= seq <= last]
+        return self._with_booked(sorted(reversals, reverse=newest_first), first, last, newest_first)
 
     def _scanned(self, first: int, last: int) -> Iterator[int]:
         booked = set(self._ledger.seqs_of_reference(self._reference, first, last))
         for seq, _, _, body in self._ledger.reader.rows(first, last, newest_first=True):
-            if seq in booked or (may_inherit_reference(body) and self._is_heir(seq, body)):
+            if seq in booked or (may_inherit_reference(body) and self._inherits(seq, body)):
                 yield seq
 
-    def _is_heir(self, seq: int, body: bytes) -> bool:
+    def _inherits(self, seq: int, body: bytes) -> bool:
         """Return whether a series of reversals leads from a command to one with the reference."""
         self._outlines.focus_on_row(seq, body)
         seqs = {seq}
@@ -112,9 +114,9 @@ class ReferenceSearch:
             reversers: set[int] = set()
             for table in self._ledger.reversal_tables():
                 reversers.update(_reversers(table, new))
-            new = sorted(reversers - found - self._heirs)
+            new = sorted(reversers - found - self._reversals)
             found.update(new)
-        self._heirs.update(found)  # Not earlier, because damage can interrupt the loop.
+        self._reversals.update(found)  # Not earlier, because damage can interrupt the loop.
         self._followed_to = batch[-1] if len(batch) == _FOLLOWED_AT_ONCE else last
 
 

@@ -21,7 +21,7 @@ from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.table import Table
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.queries import Measure, row_checksum
-from distinv.inventory.state.heir_rows import HeirRows
+from distinv.inventory.state.inheritance_rows import InheritanceRows
 from distinv.inventory.state.landmark_index import (
     LANDMARK_KINDS,
     LandmarkScan,
@@ -88,10 +88,10 @@ class LedgerTable:
         self._next_sampled = LAST_SEQ if after is None else next_sampled(seq + 1)
         self.landmarks_after = state.unindexed_landmarks_to
         self._landmark_scan = LandmarkScan(self.landmarks_after)
-        self.heirs = HeirRows(database)
-        self.heirs_missing_from = state.heirs_missing_from
+        self.inheritance = InheritanceRows(database)
+        self.inheritance_missing_from = state.inheritance_missing_from
         self.new_reversals: list[tuple[int, bytes]] = []
-        """The seqs and effects of the reversals that `heir_index` has not seen yet."""
+        """The seqs and effects of the reversals that `inheritance_index` has not seen yet."""
         self.last_reversal = 0
         """Seq of the last reversal that was added since the store was loaded."""
         self.horizon = state.horizon
@@ -337,7 +337,7 @@ class LedgerTable:
             self._database.ledger_references.delete(row)
         assert self.index is not None, "only protocol 3 can archive"
         self.index.references.delete_until(end[0])
-        self.heirs.delete_until(end[0])
+        self.inheritance.delete_until(end[0])
 
     def write(self) -> None:
         """Write the new rows in the open transaction."""

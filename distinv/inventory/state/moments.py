@@ -8,21 +8,27 @@ from collections.abc import Sequence
 from distinv.errors import InvalidRequest, lost_seq
 from distinv.inventory.protocol.queries import Moment, Pin
 from distinv.inventory.state.ledger_blocks import LAST_SEQ
-from distinv.inventory.state.numbering import Skip, is_lost
+from distinv.inventory.state.numbering import SkippedRange, is_lost
 from distinv.inventory.state.tables import Tables
 from distinv.model import datetime_of
 
 _COMPACT_DATE = re.compile(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(\d\d){0,3}")
 
 
-def check_not_a_date(seq: int, last_seq: int, skips: Sequence[Skip]) -> None:
+def check_not_a_date(seq: int, last_seq: int, skipped_ranges: Sequence[SkippedRange]) -> None:
     """Raise InvalidRequest for a number such as 20261025, unless the history has that seq."""
-    if (seq > last_seq + 1 or is_lost(skips, seq)) and (day := _COMPACT_DATE.fullmatch(str(seq))):
+    if (seq > last_seq + 1 or is_lost(skipped_ranges, seq)) and (
+        day := _COMPACT_DATE.fullmatch(str(seq))
+    ):
         raise InvalidRequest(f"There is no seq {seq}. Write a date as {day[1]}-{day[2]}-{day[3]}.")
 
 
 def pin_of(
-    tables: Tables, at: Moment, last_seq: int, skips: Sequence[Skip], pins: Sequence[Pin] = ()
+    tables: Tables,
+    at: Moment,
+    last_seq: int,
+    skipped_ranges: Sequence[SkippedRange],
+    pins: Sequence[Pin] = (),
 ) -> Pin:
     """Return the position of a moment, or the position that a cursor has pinned in `pins`.
 
@@ -42,7 +48,7 @@ def pin_of(
             f"The history before seq {horizon.seq} ({when}) has been archived. Choose that seq or "
             "a later one, or read earlier entries from the archive with `distinv ledger --file`."
         )
-    if is_lost(skips, pin.seq):
+    if is_lost(skipped_ranges, pin.seq):
         raise InvalidRequest(lost_seq(pin.seq))
     if pin.seq > last_seq:
         raise InvalidRequest(f"Seq {pin.seq} does not exist yet. The latest seq is {last_seq}.")

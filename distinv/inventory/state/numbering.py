@@ -34,7 +34,7 @@ that position is in the skipped range, and would be reported as lost without thi
 """
 
 
-class Skip(msgspec.Struct, frozen=True, array_like=True):
+class SkippedRange(msgspec.Struct, frozen=True, array_like=True):
     """The range of numbers skipped by one restore.
 
     `seq`, `reservation` and `count` are the highest skipped seq, reservation id and stocktake id.
@@ -47,32 +47,32 @@ class Skip(msgspec.Struct, frozen=True, array_like=True):
     count: int
 
 
-def with_skip(
-    skips: Sequence[Skip], seq: int, reservation: int, count: int, now_us: int
-) -> tuple[Skip, ...]:
-    """Return `skips` plus the range that a new restore must skip.
+def with_skipped_range(
+    skipped_ranges: Sequence[SkippedRange], seq: int, reservation: int, count: int, now_us: int
+) -> tuple[SkippedRange, ...]:
+    """Return `skipped_ranges` plus the range that a new restore must skip.
 
     `seq`, `reservation` and `count` are the last numbers that the store issued.
     """
-    lasts = max([seq, *[each.seq for each in skips]]), reservation, count
+    lasts = max([seq, *[each.seq for each in skipped_ranges]]), reservation, count
     by_clock = [rate * (now_us - _EPOCH_US) // 1_000_000 for rate in _PER_SECOND]
     ends = [end if end > last else last + _FALLBACK for last, end in zip(lasts, by_clock)]
-    new = Skip(seq, ends[0] + _MARGIN, ends[1], ends[2])
-    return (*[each for each in skips if each.after_seq < seq], new)
+    new = SkippedRange(seq, ends[0] + _MARGIN, ends[1], ends[2])
+    return (*[each for each in skipped_ranges if each.after_seq < seq], new)
 
 
-def is_lost(skips: Sequence[Skip], seq: int) -> bool:
+def is_lost(skipped_ranges: Sequence[SkippedRange], seq: int) -> bool:
     """Return whether `seq` was lost when the cluster was restored from a backup."""
-    return any(each.after_seq < seq <= each.seq - _MARGIN for each in skips)
+    return any(each.after_seq < seq <= each.seq - _MARGIN for each in skipped_ranges)
 
 
-def count_back(skips: Sequence[Skip], seq: int, commands: int) -> int:
+def count_back(skipped_ranges: Sequence[SkippedRange], seq: int, commands: int) -> int:
     """Count back `commands` commands from `seq`, and return the resulting seq (at least 0).
 
     Seqs that a restore skipped are not counted.
     """
     earlier = seq - commands
-    for each in reversed(skips):
+    for each in reversed(skipped_ranges):
         if earlier <= each.seq < seq:
             earlier -= each.seq - each.after_seq
     return max(0, earlier)

@@ -99,7 +99,7 @@ from distinv.inventory.state.listing import (
     rows_by_sku,
 )
 from distinv.inventory.state.moments import pin_of
-from distinv.inventory.state.numbering import Skip, count_back, is_lost
+from distinv.inventory.state.numbering import SkippedRange, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
 from distinv.inventory.state.stocked_levels import StockSearch
@@ -123,7 +123,7 @@ class Reader:
         self.seq = 0
         self.time_us = 0
         self.cluster = 0
-        self.skips: tuple[Skip, ...] = ()
+        self.skipped_ranges: tuple[SkippedRange, ...] = ()
 
     def run(self, query: Query, client_protocol: int = NEWEST_PROTOCOL) -> QueryResult:
         """Run a validated query. Errors such as a missing item are returned as a `Failure`."""
@@ -285,7 +285,7 @@ class Reader:
 
     def _past(self, query: PastLevelQuery | PastLevelListQuery) -> Past:
         self._tables.write()
-        pin = pin_of(self._tables, query.at, self.seq, self.skips, query.pins)
+        pin = pin_of(self._tables, query.at, self.seq, self.skipped_ranges, query.pins)
         return Past(self._tables, self._limits, self.seq, pin)
 
     def uncounted(self, query: UncountedQuery) -> Levels:
@@ -300,11 +300,11 @@ class Reader:
 
     def ledger(self, query: LedgerQuery) -> LedgerPage:
         for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
-            if is_lost(self.skips, read_to):
+            if is_lost(self.skipped_ranges, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
         facts = self.facts if self._client_protocol >= Since.LEDGER_FACTS else None
-        return ledger_page(self._tables, query, self.seq, self._limits, self.skips, facts)
+        return ledger_page(self._tables, query, self.seq, self._limits, self.skipped_ranges, facts)
 
     def former_units(self, query: FormerUnitsQuery) -> FormerUnits:
         self._tables.write()
@@ -443,10 +443,12 @@ class Reader:
         ledger = self._tables.ledger
         end = ledger.end(self.seq)
         archived_to = ledger.horizon.seq
-        oldest = max(archived_to, count_back(self.skips, self.seq, self._limits.watch_commands))
+        oldest = max(
+            archived_to, count_back(self.skipped_ranges, self.seq, self._limits.watch_commands)
+        )
         oldest = max(oldest, self._tables.database.state.salvage.seq)
         after = query.after if query.after is not None else end
-        if is_lost(self.skips, after[0]):
+        if is_lost(self.skipped_ranges, after[0]):
             # Protocol 2 clients cannot see `lost`, but they stop when their position is before
             # `oldest`.
             return History(self.seq, self.cluster, max(self.seq, after[0] + 1), end, (), lost=True)

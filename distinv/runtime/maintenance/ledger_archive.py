@@ -200,7 +200,7 @@ def _last_before(path: Path, before: int | datetime) -> Record | None:
         if isinstance(before, datetime):
             end = ledger.first_seq_at(time_us_of(before), state.seq)
         else:
-            check_not_a_date(before, state.seq, state.skips)
+            check_not_a_date(before, state.seq, state.skipped_ranges)
             end = min(before, state.seq + 1)
         return state.horizon.remaining(ledger.last_record(end - 1))
 
@@ -245,7 +245,7 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
         while True:
             prepared = query_builders.ledger(after=after, limit=LIMITS.page_rows, **filters)
             assert isinstance(prepared.query, LedgerQuery)
-            found = ledger_page(tables, prepared.query, seq, LIMITS, state.skips, facts)
+            found = ledger_page(tables, prepared.query, seq, LIMITS, state.skipped_ranges, facts)
             page = prepared.read(found)
             entries += page
             if (after := page.next) is None or 0 < limit <= len(entries):

@@ -30,8 +30,12 @@ from distinv.inventory.database.scrub import check_table, sum_of_rows
 from distinv.inventory.database.table import Key
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountRow, ItemRow, LocationRow, ReservationRow
-from distinv.inventory.state.heir_rows import IS_HEIR_ROW, HeirRows, is_heir_key
 from distinv.inventory.state.horizon import Gap, Salvage
+from distinv.inventory.state.inheritance_rows import (
+    IS_INHERITANCE_ROW,
+    InheritanceRows,
+    is_inheritance_key,
+)
 from distinv.inventory.state.keys import keys_forgotten_to, lost_key
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex
@@ -95,9 +99,9 @@ class Rebuild:
             raise StoreDamaged("its history is damaged, and its rows have no checksums")
         restore_keys(database, replace(state, keys_forgotten_to=keys_forgotten_to(database, state)))
         self._restore_references()
-        if "ledger_references" in self.damaged:  # The backfill indexes the heirs again.
-            database.execute(f"DELETE FROM ledger_references WHERE {IS_HEIR_ROW}")
-            state = replace(state, heirs_missing_from=0)
+        if "ledger_references" in self.damaged:  # The backfill indexes inherited references again.
+            database.execute(f"DELETE FROM ledger_references WHERE {IS_INHERITANCE_ROW}")
+            state = replace(state, inheritance_missing_from=0)
         rebuild_indexes(database, state)
         write_totals(database, state)
 
@@ -259,7 +263,7 @@ class Rebuild:
         # The guesses must be in the tables, because the totals are computed from there.
         write_replay(database, self._state, stock)
         if "ledger_references" in self.damaged:
-            HeirRows(database).restore_twins()
+            InheritanceRows(database).restore_twins()
         for name in self.damaged & {*OPENING_TYPES, *_GUARDS_OF_REVERSALS, "keys"}:
             if not self._has_needed_rows(name):
                 self.incomplete.add(name)
@@ -275,8 +279,8 @@ class Rebuild:
         """Return whether a damaged table provably lacks no rows, except those of an index."""
         if name == "ledger_references" and self._state.summaries:
             summary = self._state.summaries[name]
-            if summary.complete and is_heir_key(summary.last):
-                return True  # Former units come after the heirs, so the table had none.
+            if summary.complete and is_inheritance_key(summary.last):
+                return True  # Former units come after inherited references, so the table had none.
         return has_total(getattr(self._database, name), self._state)
 
     def _guess_rows(self, stock: Replay, history: Replay) -> list[_RowId]:

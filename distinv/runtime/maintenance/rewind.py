@@ -33,7 +33,7 @@ from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.state.horizon import Horizon, Salvage
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
-from distinv.inventory.state.numbering import Skip, is_lost
+from distinv.inventory.state.numbering import SkippedRange, is_lost
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.derived_rows import (
     rebuild_indexes,
@@ -85,7 +85,7 @@ def check_until(state: StoreState, until: int | datetime) -> None:
         is_later = time_us_of(until) > state.time_us
     elif type(until) is not int or until < 1:
         raise ConfigError(f"until must be a seq from 1 on, or a time, not {until!r:.60}")
-    elif is_lost(state.skips, until):
+    elif is_lost(state.skipped_ranges, until):
         raise ConfigError(
             f"seq {until} is not in this backup, because an earlier restore skipped it; use a "
             "backup from before that restore"
@@ -159,7 +159,7 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
     """Return the state row of a store whose history ends at `last_kept`."""
     seq = last_kept.seq
     used = _used_numbers(database, old, seq)
-    earlier_skips = [skip for skip in old.skips if skip.after_seq < seq]
+    earlier_ranges = [skip for skip in old.skipped_ranges if skip.after_seq < seq]
     # A client that has seen the backup's last entry must not find that entry in the new cluster.
     new_entry = make_entry(
         old.position, old.ballot, last_kept.time_us, EntryKind.COMMANDS, _encode(used)
@@ -167,9 +167,9 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
     indexed_after = old.indexed_after
     if indexed_after is not None:
         indexed_after = min(indexed_after, seq)
-    heirs_missing_from = old.heirs_missing_from
-    if heirs_missing_from is not None:
-        heirs_missing_from = min(heirs_missing_from, seq + 1)
+    inheritance_missing_from = old.inheritance_missing_from
+    if inheritance_missing_from is not None:
+        inheritance_missing_from = min(inheritance_missing_from, seq + 1)
     return replace(
         old,
         index=new_entry.index,
@@ -181,14 +181,14 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
         repeated_commits=None,  # The history lacks replayed commits, so their number is unknown.
         keys_recorded_from=min(old.keys_recorded_from, seq + 1),
         keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
-        skips=(*earlier_skips, used),
+        skipped_ranges=(*earlier_ranges, used),
         indexed_after=indexed_after,
-        heirs_missing_from=heirs_missing_from,
+        inheritance_missing_from=inheritance_missing_from,
         keys_expired_us=_keys_expired_us(old, last_kept.time_us),
     )
 
 
-def _used_numbers(database: Database, old: StoreState, after_seq: int) -> Skip:
+def _used_numbers(database: Database, old: StoreState, after_seq: int) -> SkippedRange:
     """Return the highest seq and ids that the backup has issued or skipped.
 
     This skip tells `skip_numbers` which numbers were used, after their rows are gone.
@@ -196,11 +196,11 @@ def _used_numbers(database: Database, old: StoreState, after_seq: int) -> Skip:
     seq = old.seq
     reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
     count = max(_last_id(database, "counts"), old.horizon.last_count)
-    for skip in old.skips:
+    for skip in old.skipped_ranges:
         seq = max(seq, skip.seq)
         reservation = max(reservation, skip.reservation)
         count = max(count, skip.count)
-    return Skip(after_seq, seq, reservation, count)
+    return SkippedRange(after_seq, seq, reservation, count)
 
 
 def _keys_expired_us(old: StoreState, time_us: int) -> int:

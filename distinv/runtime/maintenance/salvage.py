@@ -318,7 +318,7 @@ def _restart_history(database: Database) -> None:
         getattr(opening, name).update(getattr(stock, name))
     opening.write()
     old = state.salvage
-    last_used_seq = max([state.seq, *[skip.seq for skip in state.skips]])
+    last_used_seq = max([state.seq, *[skip.seq for skip in state.skipped_ranges]])
     point = replace(
         old,
         seq=last_used_seq + 1,

@@ -237,22 +237,22 @@ def _counts_before(
 
 
 def _is_still_valid(
-    state: State, key: LevelKey, basis: Count | None, since: Sequence[Event]
+    state: State, key: LevelKey, base_count: Count | None, since: Sequence[Event]
 ) -> bool:
-    """Return whether a figure that is based on the count `basis` survives the events since."""
+    """Return whether a figure that is based on `base_count` survives the events since."""
     latest = _latest_valid_count(since)
     withdrawn = _withdrawn_older_counts(since)
-    if basis is None:
+    if base_count is None:
         return latest is None and not withdrawn
-    if basis.applied_seq in _withdrawn_seqs(since):
+    if base_count.applied_seq in _withdrawn_seqs(since):
         return False
-    if any(count.rank > basis.rank for count in withdrawn):
+    if any(count.rank > base_count.rank for count in withdrawn):
         return False  # The figure was really based on a later count, which protocol 3 forgot.
     undone_overwrites = [event for event in since if event.undoes_overwrite]
-    for event in _events_after(state, key, basis, undone_overwrites):
-        if event.instants[0].seq <= basis.applied_seq:
+    for event in _events_after(state, key, base_count, undone_overwrites):
+        if event.instants[0].seq <= base_count.applied_seq:
             return False  # A `set_on_hand` that is now undone kept the count from taking effect.
-    return latest is None or latest.rank < basis.rank
+    return latest is None or latest.rank < base_count.rank
 
 
 def _withdrawn_older_counts(events: Sequence[Event]) -> list[Count]:

@@ -15,7 +15,7 @@ from attrs import define
 
 from distinv.config import Limits
 from distinv.entry import Entry, EntryKind
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import LevelKey
 from distinv.wire.batch import (
@@ -112,7 +112,7 @@ class LogModel(ReferenceModel):
                     if session.name == command.name:
                         self._close(session)
 
-    def on_restore(self, skip: Skip) -> None:
+    def on_restore(self, skip: SkippedRange) -> None:
         """Update the model after `distinv restore` has created a new cluster from this state."""
         self.state.protocol = NEWEST_PROTOCOL
         self.state.skipped = range(self.state.seq + 1, skip.seq + 1)

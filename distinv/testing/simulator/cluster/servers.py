@@ -23,7 +23,7 @@ from distinv.errors import CorruptLog, IdentityInUse, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted
-from distinv.inventory.state.numbering import Skip
+from distinv.inventory.state.numbering import SkippedRange
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.server.admin.cluster_keys import make_endpoint
@@ -410,7 +410,7 @@ class SimServer(Process):
         self._snapshots.discard()
         self.take_copy(copy)
 
-    def restore(self, backup: Snapshot) -> Skip:
+    def restore(self, backup: Snapshot) -> SkippedRange:
         """Restore a backup as `distinv restore` does. Return the skipped seqs and ids."""
         world = self.world
         head = backup.head
@@ -423,7 +423,7 @@ class SimServer(Process):
         machine.begin_cluster(voters)
         self.store.durable = machine.snapshot_writer(Path())()
         self.disk.format(first_records(self.node_id, voters, head.position, head.time_us))
-        return machine.skips[-1]
+        return machine.skipped_ranges[-1]
 
     # --- store --------------------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""The stored form of the index of inherited references, which `heir_index` maintains.
+"""The stored form of the index of inherited references, which `inheritance_index` maintains.
 
 Each entry is two rows of `ledger_references`. One is ordered by reference, for queries. The other
 is ordered by seq, for later reversals and for archiving, which has removed the original by then.
@@ -12,14 +12,14 @@ from collections.abc import Iterable, Iterator
 from distinv.inventory.database.contents import Database
 from distinv.inventory.database.table import Key
 
-IS_HEIR_ROW = "(reference >= x'00' AND reference < x'0002')"
+IS_INHERITANCE_ROW = "(reference >= x'00' AND reference < x'0002')"
 """SQL condition for the rows of this index."""
 _BY_REFERENCE = b"\0\0"
 _BY_SEQ = b"\0\1"
 _END = b"\0\2"
 
 
-class HeirRows:
+class InheritanceRows:
     def __init__(self, database: Database) -> None:
         self._table = database.ledger_references
 
@@ -55,7 +55,7 @@ class HeirRows:
             self.put(seq, [key.removeprefix(prefix).decode()])
 
 
-def is_heir_key(key: Key) -> bool:
+def is_inheritance_key(key: Key) -> bool:
     return bool(key) and isinstance(key[0], bytes) and key[0] < _END
 
 

@@ -1,12 +1,12 @@
-"""The index of *heirs*: reversals that inherit a reference from the commands that they undo.
+"""The index of the reversals that inherit a reference from the commands that they undo.
 
 Invariants:
 
-1. Every unarchived heir is listed under each reference that it inherits, unless it is in
-   `LedgerTable.new_reversals`, or at or after `LedgerTable.heirs_missing_from`. Archiving can only
-   take a reference away. Surplus entries are harmless, because pages filter their commands.
+1. Every unarchived reversal is listed under each reference that it inherits, unless it is in
+   `LedgerTable.new_reversals`, or at or after `LedgerTable.inheritance_missing_from`. Archiving
+   can only take a reference away. Surplus entries are harmless, because pages filter them out.
 2. The state row is written only when `new_reversals` is empty, so a crash loses no entry.
-3. Heirs are indexed in order. Each builds on the entries of its originals, however long the chain.
+3. Reversals are indexed in order. Each builds on the entries of its originals, at any depth.
 4. No command reads or builds the index, and the digest omits it, so it may differ between servers.
    Like other optional work, indexing stops at the first damage.
 """
@@ -24,13 +24,13 @@ from distinv.inventory.state.tables import Tables
 
 STEP_COST = 8_000
 """Size of a step of the backfill, in the units of `LedgerReader.cost`. It takes about 10 ms."""
-_HEIR_COST = 30
-"""Cost of reading an heir and its original, and also of writing one entry."""
+_REVERSAL_COST = 30
+"""Cost of reading a reversal and its original, and also of writing one entry."""
 _CANDIDATES_PER_ENTRY = 2
 """Tracing a ledger entry costs as much as listing one surplus reference."""
 
 
-class HeirIndex:
+class InheritanceIndex:
     """The tables must be written before any method is called."""
 
     def __init__(self, tables: Tables, outlines: Outlines) -> None:
@@ -42,10 +42,10 @@ class HeirIndex:
         """Index the new reversals in the open transaction, or leave them to the backfill."""
         ledger = self._ledger
         for seq, body in reporting_work(ledger.new_reversals):
-            if ledger.heirs_missing_from is not None or not may_inherit_reference(body):
+            if ledger.inheritance_missing_from is not None or not may_inherit_reference(body):
                 continue
             if self._database.damage:
-                ledger.heirs_missing_from = seq
+                ledger.inheritance_missing_from = seq
             else:
                 self._add(seq, body)
         ledger.new_reversals = []
@@ -53,21 +53,21 @@ class HeirIndex:
     def backfill(self) -> None:
         """Index some more of the history, in the open transaction."""
         ledger = self._ledger
-        assert ledger.heirs_missing_from is not None
+        assert ledger.inheritance_missing_from is not None
         cost_limit = ledger.reader.cost + STEP_COST
         cost = 0
-        for seq, _, _, body in self._rows(ledger.heirs_missing_from, LAST_SEQ):
+        for seq, _, _, body in self._rows(ledger.inheritance_missing_from, LAST_SEQ):
             cost += 1
             if may_inherit_reference(body):
-                cost += _HEIR_COST * (1 + self._add(seq, body))
+                cost += _REVERSAL_COST * (1 + self._add(seq, body))
             if ledger.reader.cost + cost >= cost_limit:
-                ledger.heirs_missing_from = seq + 1
+                ledger.inheritance_missing_from = seq + 1
                 return
-        ledger.heirs_missing_from = None
+        ledger.inheritance_missing_from = None
 
     def problems(self) -> Iterator[str]:
         """Yield a description of each violation of invariant 1."""
-        missing_from = self._ledger.heirs_missing_from
+        missing_from = self._ledger.inheritance_missing_from
         last = LAST_SEQ if missing_from is None else missing_from - 1
         for seq, _, _, body in self._rows(0, last):
             if may_inherit_reference(body) and not self._is_listed(seq, body):
@@ -80,9 +80,9 @@ class HeirIndex:
         return ledger.reader.rows(max(first, ledger.horizon.seq + 1), last)
 
     def _is_listed(self, seq: int, body: bytes) -> bool:
-        heirs = self._ledger.heirs
-        stored = heirs.references_of(seq)
-        listed = {reference for reference in stored if seq in heirs.seqs_of(reference, seq, seq)}
+        rows = self._ledger.inheritance
+        stored = rows.references_of(seq)
+        listed = {reference for reference in stored if seq in rows.seqs_of(reference, seq, seq)}
         if self._candidates(self._outlines.focus_on_row(seq, body)) <= listed:
             return True
         return self._inherited(seq) <= listed
@@ -96,19 +96,19 @@ class HeirIndex:
         if len(references) > _CANDIDATES_PER_ENTRY * outline.entries:
             references = self._inherited(seq)  # For example, one return from a batch of orders.
         if references:
-            self._ledger.heirs.put(seq, references)
+            self._ledger.inheritance.put(seq, references)
         return len(references)
 
-    def _candidates(self, heir: Outline) -> set[str]:
+    def _candidates(self, reversal: Outline) -> set[str]:
         """Return all references that a command's originals have or may inherit."""
         references: set[str] = set()
-        for seq in dict.fromkeys([step.reverses for step in heir.steps]):
+        for seq in dict.fromkeys([step.reverses for step in reversal.steps]):
             original = self._outlines.get(seq)
             if original is None:
                 continue
             references.update([step.reference for step in original.steps])
             if any(step.reverses for step in original.steps):
-                references.update(self._ledger.heirs.references_of(seq))
+                references.update(self._ledger.inheritance.references_of(seq))
         return references - {""}
 
     def _inherited(self, seq: int) -> set[str]:

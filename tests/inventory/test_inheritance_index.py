@@ -14,7 +14,7 @@ from distinv.api import query_builders
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state import heir_index, ledger_references
+from distinv.inventory.state import inheritance_index, ledger_references
 from distinv.runtime.maintenance.rewind import rewind
 
 
@@ -23,7 +23,7 @@ def seqs_of(history, reference="PO"):
 
 
 def missing_from(owner):
-    return owner.machine._tables.ledger.heirs_missing_from
+    return owner.machine._tables.ledger.inheritance_missing_from
 
 
 def rows(history):
@@ -65,7 +65,7 @@ def test_page_needs_no_search_even_for_an_unwritten_undo(history, monkeypatch):
 
 @pytest.mark.parametrize("history", [2, 3, 4], indirect=True)
 def test_backfill_survives_crashes_and_leaves_the_digest_alone(history, monkeypatch):
-    monkeypatch.setattr(heir_index, "STEP_COST", 1)
+    monkeypatch.setattr(inheritance_index, "STEP_COST", 1)
     seqs = undo_chain(history)
     assert missing_from(history) == 0
     history.configure(5)
@@ -104,17 +104,17 @@ def test_undo_of_orders_that_share_an_item_is_indexed_without_tracing(history, m
     history.run(calls.receive(dict.fromkeys(skus, 2)))
     orders = zip([*skus, skus[1]], "ABC")
     batch = history.run(*[calls.purchase({sku: 1}, reference=number) for sku, number in orders])
-    monkeypatch.delattr(heir_index, "Tracer")
+    monkeypatch.delattr(inheritance_index, "Tracer")
     undo = history.run(reverse(batch))
     assert seqs_of(history, "A") == [batch, undo]
 
 
 def test_archiving_removes_entries_after_their_original(history):
     seqs = undo_chain(history)
-    for heirs_left, seq in zip([3, 2, 1, 0], seqs):
+    for reversals_left, seq in zip([3, 2, 1, 0], seqs):
         history.run(history.archiving(seq))
         history.run(receive(1))
-        assert len(rows(history)) == 2 * heirs_left
+        assert len(rows(history)) == 2 * reversals_left
         assert seqs_of(history) == []
         assert history.machine.problems() == []
 
@@ -141,7 +141,7 @@ def test_damaged_index_fails_a_page_but_no_undo(history):
     assert seqs_of(history) == seqs
 
 
-def test_salvaged_store_indexes_its_heirs_again(history):
+def test_salvaged_store_indexes_its_reversals_again(history):
     seqs = undo_chain(history)
     before = rows(history)
     history.salvage(f"DELETE FROM ledger_references WHERE seq = {seqs[1]}")
@@ -173,7 +173,7 @@ def test_lost_index_rows_and_a_gap_prevent_no_reversal(history, unit, lost_rows,
 
 @pytest.mark.parametrize("history", [4], indirect=True)
 def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch):
-    monkeypatch.setattr(heir_index, "STEP_COST", 10)
+    monkeypatch.setattr(inheritance_index, "STEP_COST", 10)
     undo_chain(history, 9)
     history.machine.close()
     with InventoryStore(history.machine.path) as store:
@@ -185,7 +185,7 @@ def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch)
 
 @pytest.mark.parametrize("steps", [8, 20])
 def test_rewinding_cuts_the_index_and_its_backfill(history, monkeypatch, steps):
-    monkeypatch.setattr(heir_index, "STEP_COST", 1)
+    monkeypatch.setattr(inheritance_index, "STEP_COST", 1)
     seqs = undo_chain(history, 9)
     for _ in range(steps):
         history.machine.scrub()
@@ -197,7 +197,7 @@ def test_rewinding_cuts_the_index_and_its_backfill(history, monkeypatch, steps):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_random_histories_list_every_heir(seed):
+def test_random_histories_list_every_reversal(seed):
     random = Random(seed)
     history = History(3 + seed % 3)
     seqs = [history.run(receive(500), receive(500, location="back"))]
