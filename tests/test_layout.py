@@ -181,15 +181,13 @@ FORBIDDEN = {
     "testing": "cli",
 }
 """Layers, and the layers that they must not import, even inside a function."""
-EXCEPTIONS = {"distinv.inventory.calls"}
-"""Deprecated modules, which only forward to their replacements."""
 
 
 @pytest.mark.parametrize(("lower", "upper"), FORBIDDEN.items())
 def test_lower_layers_do_not_import_upper_ones(lower: str, upper: str) -> None:
     lowers, uppers = ([f"distinv.{name}" for name in names.split()] for names in (lower, upper))
     assert {*lowers, *uppers} <= MODULES
-    assert {module for module in importers(*uppers) if under(module, *lowers)} <= EXCEPTIONS
+    assert {module for module in importers(*uppers) if under(module, *lowers)} == set()
 
 
 def test_util_imports_only_errors_and_ids() -> None:
@@ -238,7 +236,6 @@ def test_no_cycles_between_packages() -> None:
 
     packages = TopologicalSorter()
     for path in FILES:
-        if (module := module_of(path)) not in EXCEPTIONS:
-            own = package_of(module)
-            packages.add(own, *{*map(package_of, modules_in(imports_of(path)))} - {own})
+        own = package_of(module_of(path))
+        packages.add(own, *{*map(package_of, modules_in(imports_of(path)))} - {own})
     packages.prepare()  # Raises CycleError, which lists the cycle.

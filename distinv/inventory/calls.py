@@ -1,15 +1,6 @@
-"""Deprecated alias of `distinv.calls`."""
-
-from typing import TYPE_CHECKING
+"""Deprecated alias of `distinv.calls`. Type checkers read `calls.pyi` instead."""
 
 from distinv._util.deprecation import deprecated_aliases
-
-if TYPE_CHECKING:
-    from distinv.api.builders.catalog import *  # noqa: F403
-    from distinv.api.builders.reservations import *  # noqa: F403
-    from distinv.api.builders.stock import *  # noqa: F403
-    from distinv.api.builders.stocktakes import *  # noqa: F403
-    from distinv.api.calls import *  # noqa: F403
 
 deprecated_aliases(
     __name__,
