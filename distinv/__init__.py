@@ -103,6 +103,7 @@ if TYPE_CHECKING:
     from distinv.model import Location as Location
     from distinv.model import LowStock as LowStock
     from distinv.model import Page as Page
+    from distinv.model import Period as Period
     from distinv.model import Progress as Progress
     from distinv.model import Question as Question
     from distinv.model import Read as Read
@@ -150,8 +151,8 @@ else:
         "distinv.model": """
             MAIN Answer AttributeValue Change ChangeLine Count CountLine Cursor Digest ExportReport
             ImportReport Item LedgerEntry Level LevelChange Line LineError Lines Location LowStock
-            Page Progress Question Read Receipt Remainder Reservation ReservationState Shortage
-            StatusCount UndoReport
+            Page Period Progress Question Read Receipt Remainder Reservation ReservationState
+            Shortage StatusCount UndoReport
         """,
         "distinv.partitions.client": "PartitionedClient",
         "distinv.partitions.finishing": "FinishReport",

@@ -630,6 +630,27 @@ class UndoReport:
     notes: tuple[str, ...] = ()
 
 
+@frozen(kw_only=True)
+class Period:
+    """The part of the history that an export covers. Both ends are included.
+
+    The times have the offsets of `time_zone`, so their dates are the days that were asked for.
+    """
+
+    since: datetime | None = None
+    """The first instant. None, without `since_seq`, means the start of the history."""
+    until: datetime | None = None
+    """The last instant. None, without `until_seq`, means the latest booking."""
+    since_seq: int | None = None
+    """The first seq, if one was given. `since` is then the time of its booking, if it has one."""
+    until_seq: int | None = None
+    """The last seq, if one was given. `until` is then the time of its booking, if it has one."""
+    time_zone: str = "UTC"
+    """Zone of the given times, or else the local zone, such as "Europe/Berlin"."""
+    dated_by: Literal["booking", "event"] = "booking"
+    """Whether a movement counts when it was booked, or when it happened."""
+
+
 @frozen
 class ExportReport:
     """The result of an export, which is a consistent snapshot of the inventory."""
@@ -640,6 +661,10 @@ class ExportReport:
     """Seq of the last command that the export reflects."""
     digest: str
     """Inventory digest at `seq`. Empty for an export of items."""
+    period: Period | None = field(default=None, eq=False, kw_only=True)
+    """The period of a stock report. With `at`, only its end is set. Other exports have none."""
+    warnings: tuple[str, ...] = field(default=(), eq=False, kw_only=True)
+    """Advice about the file, such as that a spreadsheet would change some of its cells."""
 
 
 Cursor: TypeAlias = str | int | tuple[str, str] | tuple[int, int]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+import struct
 import time
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -149,3 +150,70 @@ def test_import_rejects_a_line_in_the_repeated_hour(tmp_path: Path) -> None:
         store.put_item("MUG")
         assert "occurs twice" in repr(store.import_file(file, kind="receive", on_error="skip"))
         assert store.level("MUG").on_hand == 2
+
+
+@pytest.mark.parametrize(
+    "zone", ["Europe/Berln", "Europe", "CEST", ":Berlin", "/no/zone", "+01:00"]
+)
+@pytest.mark.usefixtures("shop")
+def test_unknown_zone_is_rejected_only_for_local_times(zone, use_zone, capsys) -> None:
+    use_zone(zone)
+    for since in ("2025-10-26", "2025-10-26T08:00"):
+        with pytest.raises(SystemExit):
+            main(["ledger", "--file", "shop", "--since", since])
+        assert f"unknown time zone {zone!r}" in capsys.readouterr().err
+    assert main(["ledger", "--file", "shop", "--since", "2025-10-26T00:00Z"]) == 0
+    with InventoryStore("shop") as store:
+        assert store.export("all.csv", what="report").period.time_zone == "UTC"
+        with pytest.raises(InvalidRequest, match="unknown time zone"):
+            store.export("day.csv", at=date(2025, 10, 26))
+
+
+@pytest.mark.parametrize(
+    "zone", ["", ":", ":UTC", "utc", "<+00>0", "GMT0BST,M3.5.0/1,M10.5.0", "Isle", ":{}/Isle"]
+)
+def test_valid_zone_without_an_offset_is_accepted(zone, use_zone, tmp_path, monkeypatch) -> None:
+    counts = struct.pack(">6I", 0, 0, 0, 0, 1, 4)
+    (tmp_path / "Isle").write_bytes(b"TZif" + bytes(16) + counts + bytes(6) + b"GMT\0")
+    monkeypatch.setenv("TZDIR", str(tmp_path))
+    use_zone(zone.format(tmp_path))
+    assert parse_time("2026-01-31", DAY_START) == datetime(2026, 1, 31, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("zone", "start", "hours"),
+    [
+        (BERLIN, "2026-03-29T00:00+01:00", 23),
+        (BERLIN, "2026-10-25T00:00+02:00", 25),
+        (SANTIAGO, "2026-04-04T00:00-03:00", 25),
+        (HAVANA, "2026-03-08T01:00-04:00", 23),
+    ],
+)
+def test_date_argument_includes_its_whole_local_day(zone, start, hours, use_zone, tmp_path) -> None:
+    use_zone(zone)
+    first = datetime.fromisoformat(start)
+    day = first.date()
+    start_us = int(first.timestamp()) * 10**6
+    end_us = start_us + hours * 3600 * 10**6
+    clock = [start_us - 10]
+    with InventoryStore(clock=lambda: clock[-1]) as store:
+        store.put_item("MUG")
+        for quantity, time_us in {1: start_us - 1, 2: start_us, 4: end_us - 1, 8: end_us}.items():
+            clock.append(time_us)
+            store.receive({"MUG": quantity})
+        assert [entry.delta for entry in store.iter_ledger(since=day, until=day)] == [2, 4]
+        assert store.level("MUG", at=day).on_hand == 7
+        assert [level.on_hand for level in store.iter_levels(at=day)] == [7]
+        assert len(store.list_uncounted(store.open_count(), since=day)) == 1
+        file = tmp_path / "day.csv"
+        period = store.export(file, what="report", since=day, until=day).period
+        assert file.read_text().endswith(",1,6,0,0,0,0,0,7\n")
+        assert (period.since, period.until.date(), period.time_zone) == (first, day, zone)
+        assert store.export(file, at=day).period.until == period.until
+        assert file.read_text().endswith(",7\n")
+
+
+@pytest.mark.usefixtures("shop")
+def test_ledger_of_a_file_warns_of_a_year(capsys) -> None:
+    assert main(["ledger", "--file", "shop", "--since", "2025"]) == 0
+    assert "write --since 2025-01-01" in capsys.readouterr().err

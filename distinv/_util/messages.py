@@ -39,6 +39,8 @@ RESOLVE_ADVICE = Message(
 """A part of `OutcomeUnknown` that the command line and HTTP put in their own terms."""
 FINISH_ADVICE = Message("call `resolve(error.idempotency_key)` to finish it and learn the outcome")
 """The same for an order that spans several partitions."""
+FOR_EXCEL = Message("for_excel=True")
+"""An option of an export, which the command line and HTTP spell in their own ways."""
 
 
 def escaped(text: str) -> str:

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 from datetime import UTC, date, datetime, time, tzinfo
+
+from distinv._util.messages import Message
+from distinv._util.zones import is_local_zone_known
+from distinv.errors import InvalidRequest
 
 DAY_START = time.min
 DAY_END = time.max.replace(fold=1)
@@ -22,10 +27,32 @@ class UnclearTime(ValueError):
     """A local time that the clocks repeat or skip. The message offers both readings."""
 
 
+class UnknownZone(InvalidRequest):
+    """A local date or time cannot be interpreted, because TZ names no time zone."""
+
+
+def check_local_zone() -> None:
+    """Raise UnknownZone if TZ is misspelled, or names a zone that is not installed."""
+    if not is_local_zone_known():
+        raise UnknownZone(
+            Message(
+                "unknown time zone {zone!r:.60} in the environment variable TZ; set it to a name "
+                "such as Europe/Berlin, and check that the system package tzdata is installed",
+                zone=os.environ["TZ"],
+            )
+        )
+
+
+def on_local_day(day: date, edge: time) -> datetime:
+    """Return the `DAY_START` or the `DAY_END` of a local day. Raises UnknownZone."""
+    check_local_zone()
+    return _readings(datetime.combine(day, edge))[edge.fold]
+
+
 def parse_time(
     text: str, date_means: time | None = None, *, zone: tzinfo | None = None, local: bool = True
 ) -> datetime:
-    """Parse an ISO 8601 time. Raises UnclearTime, or ValueError if the text is not a time.
+    """Parse an ISO 8601 time. Raises UnclearTime, UnknownZone, or ValueError for other text.
 
     A date alone is accepted only with `date_means`. A time without an offset is in `zone`, or else
     in local time if `local` allows that.
@@ -40,14 +67,17 @@ def parse_time(
     at = datetime.combine(date.fromisoformat(form["day"]), clock, clock.tzinfo or zone)
     if at.tzinfo is not None:
         return at
-    first, second = readings = _readings(at)
-    if form["clock"] and first != second:
+    if not form["clock"]:
+        return on_local_day(at.date(), clock)
+    check_local_zone()
+    first, second = _readings(at)
+    if first != second:
         problem = "occurs twice" if first < second else "does not exist"
         raise UnclearTime(
             f"the local time {at} {problem}, because the clocks change; give an offset, as in "
             f"{first.isoformat()} or {second.isoformat()}"
         )
-    return readings[clock.fold]
+    return first
 
 
 def _readings(naive: datetime) -> list[datetime]:

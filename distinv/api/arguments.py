@@ -158,7 +158,7 @@ def sourcing_of(
     return "" if is_unused else location, Sourcing(names, flag("split", split), exact_int(keep))
 
 
-def time_us_of(at: datetime) -> int:
+def time_us_of(at: object) -> int:
     if not isinstance(at, datetime) or at.tzinfo is None:
         raise InvalidRequest("A time must be a datetime with a time zone.")
     return (at - EPOCH) // timedelta(microseconds=1)

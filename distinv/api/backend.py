@@ -136,6 +136,9 @@ class Backend(ABC):
         """Run a blocking function. Asynchronous backends run it in a worker thread."""
         return work()
 
+    def check_cancelled(self) -> None:  # noqa: B027
+        """End the work of `run_blocking` with an exception if its caller has been cancelled."""
+
 
 class _HasBackend(Protocol[B_co]):
     @property

@@ -6,10 +6,11 @@ by a NUL character, which no name contains, and by the pins as JSON.
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import date, datetime, time
 
 import msgspec
 
+from distinv._util.times import DAY_END, DAY_START, on_local_day
 from distinv.api.arguments import exact_int, level_cursor, time_us_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.queries import Moment, PastLevels, Pin
@@ -18,14 +19,30 @@ from distinv.model import Cursor
 _decode_pins = msgspec.json.Decoder(tuple[Pin, ...]).decode
 
 
-def moment_of(name: str, value: int | datetime) -> Moment:
+def start_of(value: int | datetime | date | None) -> int | datetime | None:
+    """Replace a date with the first instant of that local day. Other values stay as they are."""
+    return _without_date(value, DAY_START)
+
+
+def end_of(value: int | datetime | date | None) -> int | datetime | None:
+    """Replace a date with the last instant of that local day. Other values stay as they are."""
+    return _without_date(value, DAY_END)
+
+
+def _without_date(value: int | datetime | date | None, edge: time) -> int | datetime | None:
+    if isinstance(value, date) and not isinstance(value, datetime):
+        return on_local_day(value, edge)
+    return value
+
+
+def moment_of(name: str, value: int | datetime | None) -> Moment:
     """Convert the argument `name`. Raises InvalidRequest if it is neither a seq nor a time."""
     if isinstance(value, datetime):
         return Moment(time_us_of(value), is_time=True)
     seq = exact_int(value)
     if type(seq) is not int or not 0 <= seq < 1 << 63:
         raise InvalidRequest(
-            f"`{name}` must be a seq or a datetime with a time zone, not {value!r:.60}."
+            f"`{name}` must be a seq or a datetime with a time zone, or a date, not {value!r:.60}."
         )
     return Moment(seq, is_time=False)
 

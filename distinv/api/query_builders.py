@@ -8,7 +8,7 @@ tools/generate_methods.py writes a method for each builder that takes `**options
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from inspect import isfunction
 from typing import Any, Generic, NamedTuple, TypedDict, TypeVar, Unpack
 from uuid import UUID
@@ -26,7 +26,7 @@ from distinv.api.arguments import (
     text_id,
     time_us_of,
 )
-from distinv.api.past_arguments import moment_of, pinning_cursor, split_cursor
+from distinv.api.past_arguments import end_of, moment_of, pinning_cursor, split_cursor, start_of
 from distinv.api.values import (
     UNKNOWN_QUERY,
     UPGRADE_SERVERS,
@@ -130,7 +130,7 @@ def level(
     sku: str,
     location: str = MAIN,
     *,
-    at: int | datetime | None = None,
+    at: int | datetime | date | None = None,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Level]:
     """Get the stock of one SKU at one location.
@@ -138,8 +138,9 @@ def level(
     Args:
         sku: SKU of the item.
         location: Name of the location.
-        at: Read the stock as it was right after the command with this seq, or at this
-            timezone-aware time. The time refers to booking, not to `occurred_at`.
+        at: Read the stock as it was right after the command with this seq, at this
+            timezone-aware time, or at the end of this local date. The time refers to booking, not
+            to `occurred_at`.
         **options: See `ReadOptions`.
 
     Returns:
@@ -152,7 +153,7 @@ def level(
             exist yet.
     """
     if at is not None:
-        past = queries.PastLevelQuery(text(sku), text(location), moment_of("at", at))
+        past = queries.PastLevelQuery(text(sku), text(location), moment_of("at", end_of(at)))
         return _past_level(past, options)
     query = queries.LevelsQuery(((text(sku), text(location)),))
     return _prepare(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
@@ -311,7 +312,7 @@ def list_levels(
     after: Cursor | None = None,
     limit: int = 100,
     *,
-    at: int | datetime | None = None,
+    at: int | datetime | date | None = None,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Page[Level]]:
     """List stock levels, sorted by SKU and location.
@@ -325,9 +326,9 @@ def list_levels(
         below: List only levels with fewer than this many units available.
         after: Start after this cursor, which is the previous page's `next` or a SKU.
         limit: Maximum number of levels in the page, up to 1,000.
-        at: Read the stock as it was right after the command with this seq, or at this
-            timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
-            this must be a time.
+        at: Read the stock as it was right after the command with this seq, at this
+            timezone-aware time, or at the end of this local date. The time refers to booking, not
+            to `occurred_at`. With partitions, this cannot be a seq.
         **options: See `ReadOptions`.
 
     Raises:
@@ -340,7 +341,7 @@ def list_levels(
         text(prefix), text(location), exact_int(below), cursor, exact_int(limit)
     )
     if at is not None:
-        past = queries.PastLevelListQuery(query, moment_of("at", at), pins)
+        past = queries.PastLevelListQuery(query, moment_of("at", end_of(at)), pins)
         return _prepare(past, options, _past_page)
     if pins:
         raise InvalidRequest("`after` belongs to a listing with `at`. Pass `at` for every page.")
@@ -360,8 +361,8 @@ def ledger(
     sku: str | None = None,
     location: str | None = None,
     reference: str | UUID | None = None,
-    since: int | datetime | None = None,
-    until: int | datetime | None = None,
+    since: int | datetime | date | None = None,
+    until: int | datetime | date | None = None,
     after: Cursor | None = None,
     limit: int = 100,
     newest_first: bool = False,
@@ -373,8 +374,8 @@ def ledger(
         sku: List only entries for this SKU.
         location: List only entries at this location.
         reference: List only entries with this reference.
-        since: List only entries from this seq or timezone-aware time onward.
-        until: List only entries up to and including this seq or timezone-aware time.
+        since: List only entries from this seq, timezone-aware time or local date onward.
+        until: List only entries up to and including this seq, timezone-aware time or local date.
         after: Start after this cursor, which is the previous page's `next` or a seq.
         limit: Maximum number of entries in the page, up to 1,000.
         newest_first: List the entries in reverse order.
@@ -384,6 +385,7 @@ def ledger(
         InvalidRequest: The range starts or ends in history that was lost in a restore or has been
             archived, or `until` is a seq that does not exist yet.
     """
+    since = start_of(since)
     at = isinstance(since, datetime)
     query = queries.LedgerQuery(
         text(sku),
@@ -397,7 +399,7 @@ def ledger(
     )
     if until is not None:  # Servers of earlier releases know only the plain query.
         fields = msgspec.structs.asdict(query)
-        query = queries.LedgerUntilQuery(**fields, until=moment_of("until", until))
+        query = queries.LedgerUntilQuery(**fields, until=moment_of("until", end_of(until)))
 
     def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
         facts = page.facts if isinstance(page, queries.LedgerPageWithFacts) else ()
@@ -522,7 +524,7 @@ def list_uncounted(
     after: Cursor | None = None,
     limit: int = 100,
     *,
-    since: datetime | None = None,
+    since: datetime | date | None = None,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Page[Level]]:
     """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
@@ -536,7 +538,8 @@ def list_uncounted(
             applied stocktake or by `set_on_hand` with the reason "count". Use it if several
             stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
             without a variance and archived counts qualify too. Counts that were applied before
-            release 0.3 have no time, so their levels are listed.
+            release 0.3 have no time, so their levels are listed. A date means the start of that
+            local day.
         **options: See `ReadOptions`.
 
     Raises:
@@ -547,7 +550,7 @@ def list_uncounted(
     query = queries.UncountedQuery(id_of(count), text(prefix), cursor, exact_int(limit))
     if since is not None:
         query = queries.UncountedSinceQuery(
-            query.count, query.prefix, query.after, query.limit, time_us_of(since)
+            query.count, query.prefix, query.after, query.limit, time_us_of(start_of(since))
         )
     return _prepare_page(
         query, options, lambda page: [level_of(row, page.seq) for row in page.levels]

@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from distinv.cli.options import background_tasks, config_of, make_client, run_on, secret_of
+from distinv.cli.times import warn_of_years
 from distinv.errors import NoServer, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -44,9 +45,14 @@ async def _with_client(
     from distinv.api.backend import backend_of
 
     client = make_client(options, secret_of(options))
+
+    async def warn_and_work() -> T:
+        await warn_of_years(options, backend_of(client))
+        return await work(client)
+
     try:
         async with client:
-            return await with_cluster_hint(options, lambda: work(client))
+            return await with_cluster_hint(options, warn_and_work)
     finally:
         if (driver := backend_of(client).driver) is not None:
             options.left = driver.left
@@ -69,6 +75,7 @@ def with_partitions(
 
     async def main() -> T:
         async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
+            await warn_of_years(options, None)  # A seq has another time in each partition.
             return await work(client)
 
     return run_on(options.backend, main)

@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from datetime import datetime, time
+from typing import TYPE_CHECKING
 
 from distinv._util.times import (
     DAY_END,
     DAY_START,
     UnclearTime,
+    UnknownZone,
     parse_time,
 )
+from distinv.cli.output import say
+
+if TYPE_CHECKING:
+    from distinv.api.backend import Backend
 
 _EXAMPLE = "2026-01-31T08:00"
 
@@ -24,6 +31,14 @@ def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
         help=f"{text} this seq or booking time; a date such as 2026-01-31 means the end of that "
         "day in local time (default: now)",
     )
+
+
+async def warn_of_years(options: argparse.Namespace, backend: Backend | None) -> None:
+    """Say how an option such as `--since 2025` is understood."""
+    from distinv.api.periods import year_warnings
+
+    for text in await year_warnings(backend, vars(options), spelling="--{} {}", needs_time=False):
+        say(f"warning: {text}", to=sys.stderr)
 
 
 def seq_or_time(text: str) -> int | datetime:
@@ -56,7 +71,7 @@ def _seq_or_time(text: str, date_means: time) -> int | datetime:
 def _time(text: str, date_means: time | None, problem: str) -> datetime:
     try:
         return parse_time(text, date_means).astimezone()
-    except UnclearTime as error:
+    except (UnclearTime, UnknownZone) as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     except (ValueError, OverflowError, OSError):  # Windows has no local time before 1970.
         raise argparse.ArgumentTypeError(f"{text!r} is {problem} such as {_EXAMPLE}") from None

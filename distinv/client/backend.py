@@ -6,12 +6,13 @@ It also enforces the invariant on idempotency keys that is described in `attempt
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
 
 import anyio
+import anyio.from_thread
 import anyio.lowlevel
 import anyio.to_thread
 
@@ -321,6 +322,10 @@ class ClientBackend(Backend):
             with anyio.CancelScope(shield=True):  # The caller may close the files that work uses.
                 return await run_in_own_thread(work, "distinv worker")
         return await anyio.to_thread.run_sync(work)
+
+    def check_cancelled(self) -> None:
+        with suppress(RuntimeError):  # Under gevent, the thread is not one of anyio's workers.
+            anyio.from_thread.check_cancelled()
 
     async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:
         with anyio.CancelScope(shield=True):

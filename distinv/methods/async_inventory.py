@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from pathlib import Path
 from typing import Literal
 from uuid import UUID
 
 from distinv.api.arguments import text_id
+from distinv.api.past_arguments import end_of, start_of
 from distinv.api.values import RejectionError
 from distinv.layout import Layout
 from distinv.methods.async_methods import AsyncMethods
@@ -256,12 +257,12 @@ class AsyncInventory(AsyncMethods):
         path: str | os.PathLike[str],
         *,
         what: Literal["levels", "items", "report"] = "levels",
-        format: Literal["csv", "jsonl", "xlsx"] = "csv",
+        format: Literal["csv", "jsonl", "xlsx"] | None = None,
         for_excel: bool = False,
         separator: str | None = None,
-        at: int | datetime | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        at: int | datetime | date | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         by_location: bool = False,
     ) -> ExportReport:
         """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
@@ -277,18 +278,20 @@ class AsyncInventory(AsyncMethods):
             path: The file to write.
             what: Whether to export levels, items or a report. The report has each item's opening
                 stock, its movements by type, and its closing stock.
-            format: File format.
+            format: File format. By default, a path that ends in `.xlsx`, `.jsonl` or `.ndjson`
+                gets that format, and any other path gets CSV.
             for_excel: Write codes and names so that a spreadsheet does not alter them, and add
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
                 decimal comma.
-            at: Export the levels as they were at this seq or time, as for `list_levels`.
-            since: First seq or booking time of a report. The default is the start of the history.
-            until: Last seq or booking time of a report. The default is now.
+            at: Export the levels as they were at this seq, time or date, as for `list_levels`.
+            since: First seq, time or date of a report. The default is the start of the history.
+            until: Last seq, time or date of a report. The default is now. A date includes its
+                whole day, in local time.
             by_location: Give a report one row for each item and location.
 
         Returns:
-            A report with the number of rows, the seq and the digest.
+            A report with the number of rows, the seq, the digest, the period and any warnings.
 
         Raises:
             StorageError: The file cannot be written.
@@ -296,8 +299,22 @@ class AsyncInventory(AsyncMethods):
                 history does not include `at` or the commands that a report needs.
         """
         from distinv.files.export import export_file, kinds  # `files` is loaded on first use.
+        from distinv.files.plain_texts import with_plain_texts
 
-        file = export_file.ExportFile(path, format, for_excel=for_excel, separator=separator)
-        return await kinds.export(
-            self._backend, file, what, at=at, since=since, until=until, by_location=by_location
+        file = export_file.ExportFile(
+            path,
+            format,
+            for_excel=for_excel,
+            separator=separator,
+            check_cancelled=self._backend.check_cancelled,
         )
+        exporting = kinds.export(
+            self._backend,
+            file,
+            what,
+            at=end_of(at),
+            since=start_of(since),
+            until=end_of(until),
+            by_location=by_location,
+        )
+        return await with_plain_texts(exporting)

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
 )
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Any, Literal, Unpack
 from uuid import UUID
 
@@ -1154,7 +1154,7 @@ class AsyncMethods:
         sku: str,
         location: str = MAIN,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1165,8 +1165,9 @@ class AsyncMethods:
         Args:
             sku: SKU of the item.
             location: Name of the location.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`.
             read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
@@ -1362,7 +1363,7 @@ class AsyncMethods:
         after: Cursor | None = None,
         limit: int = 100,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1381,9 +1382,9 @@ class AsyncMethods:
             below: List only levels with fewer than this many units available.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of levels in the page, up to 1,000.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
-                this must be a time.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`. With partitions, this cannot be a seq.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1405,7 +1406,7 @@ class AsyncMethods:
         location: str | None = None,
         below: int | None = None,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1423,9 +1424,9 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             location: List only levels at this location.
             below: List only levels with fewer than this many units available.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
-                this must be a time.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`. With partitions, this cannot be a seq.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1448,8 +1449,8 @@ class AsyncMethods:
         sku: str | None = None,
         location: str | None = None,
         reference: str | UUID | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
@@ -1466,8 +1467,8 @@ class AsyncMethods:
             sku: List only entries for this SKU.
             location: List only entries at this location.
             reference: List only entries with this reference.
-            since: List only entries from this seq or timezone-aware time onward.
-            until: List only entries up to and including this seq or timezone-aware time.
+            since: List only entries from this seq, timezone-aware time or local date onward.
+            until: List only entries up to and including this seq, timezone-aware time or local date.
             after: Start after this cursor, which is the previous page's `next` or a seq.
             limit: Maximum number of entries in the page, up to 1,000.
             newest_first: List the entries in reverse order.
@@ -1499,8 +1500,8 @@ class AsyncMethods:
         sku: str | None = None,
         location: str | None = None,
         reference: str | UUID | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
@@ -1516,8 +1517,8 @@ class AsyncMethods:
             sku: List only entries for this SKU.
             location: List only entries at this location.
             reference: List only entries with this reference.
-            since: List only entries from this seq or timezone-aware time onward.
-            until: List only entries up to and including this seq or timezone-aware time.
+            since: List only entries from this seq, timezone-aware time or local date onward.
+            until: List only entries up to and including this seq, timezone-aware time or local date.
             newest_first: List the entries in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
 
@@ -1737,7 +1738,7 @@ class AsyncMethods:
         after: Cursor | None = None,
         limit: int = 100,
         *,
-        since: datetime | None = None,
+        since: datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1756,7 +1757,8 @@ class AsyncMethods:
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
                 without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed.
+                release 0.3 have no time, so their levels are listed. A date means the start of that
+                local day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1776,7 +1778,7 @@ class AsyncMethods:
         count: int | Count,
         prefix: str = "",
         *,
-        since: datetime | None = None,
+        since: datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1794,7 +1796,8 @@ class AsyncMethods:
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
                 without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed.
+                release 0.3 have no time, so their levels are listed. A date means the start of that
+                local day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractContextManager,
 )
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Any, Literal, Unpack, cast
 from uuid import UUID
 
@@ -1199,7 +1199,7 @@ class BlockingInventory:
         sku: str,
         location: str = MAIN,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1210,8 +1210,9 @@ class BlockingInventory:
         Args:
             sku: SKU of the item.
             location: Name of the location.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`.
             read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
@@ -1416,7 +1417,7 @@ class BlockingInventory:
         after: Cursor | None = None,
         limit: int = 100,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1435,9 +1436,9 @@ class BlockingInventory:
             below: List only levels with fewer than this many units available.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of levels in the page, up to 1,000.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
-                this must be a time.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`. With partitions, this cannot be a seq.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1461,7 +1462,7 @@ class BlockingInventory:
         location: str | None = None,
         below: int | None = None,
         *,
-        at: int | datetime | None = None,
+        at: int | datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1479,9 +1480,9 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             location: List only levels at this location.
             below: List only levels with fewer than this many units available.
-            at: Read the stock as it was right after the command with this seq, or at this
-                timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
-                this must be a time.
+            at: Read the stock as it was right after the command with this seq, at this
+                timezone-aware time, or at the end of this local date. The time refers to booking, not
+                to `occurred_at`. With partitions, this cannot be a seq.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1506,8 +1507,8 @@ class BlockingInventory:
         sku: str | None = None,
         location: str | None = None,
         reference: str | UUID | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
@@ -1524,8 +1525,8 @@ class BlockingInventory:
             sku: List only entries for this SKU.
             location: List only entries at this location.
             reference: List only entries with this reference.
-            since: List only entries from this seq or timezone-aware time onward.
-            until: List only entries up to and including this seq or timezone-aware time.
+            since: List only entries from this seq, timezone-aware time or local date onward.
+            until: List only entries up to and including this seq, timezone-aware time or local date.
             after: Start after this cursor, which is the previous page's `next` or a seq.
             limit: Maximum number of entries in the page, up to 1,000.
             newest_first: List the entries in reverse order.
@@ -1559,8 +1560,8 @@ class BlockingInventory:
         sku: str | None = None,
         location: str | None = None,
         reference: str | UUID | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
@@ -1576,8 +1577,8 @@ class BlockingInventory:
             sku: List only entries for this SKU.
             location: List only entries at this location.
             reference: List only entries with this reference.
-            since: List only entries from this seq or timezone-aware time onward.
-            until: List only entries up to and including this seq or timezone-aware time.
+            since: List only entries from this seq, timezone-aware time or local date onward.
+            until: List only entries up to and including this seq, timezone-aware time or local date.
             newest_first: List the entries in reverse order.
             read, min_seq, timeout: See `ReadOptions`.
 
@@ -1810,7 +1811,7 @@ class BlockingInventory:
         after: Cursor | None = None,
         limit: int = 100,
         *,
-        since: datetime | None = None,
+        since: datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1829,7 +1830,8 @@ class BlockingInventory:
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
                 without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed.
+                release 0.3 have no time, so their levels are listed. A date means the start of that
+                local day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -1851,7 +1853,7 @@ class BlockingInventory:
         count: int | Count,
         prefix: str = "",
         *,
-        since: datetime | None = None,
+        since: datetime | date | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
@@ -1869,7 +1871,8 @@ class BlockingInventory:
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
                 without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed.
+                release 0.3 have no time, so their levels are listed. A date means the start of that
+                local day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
@@ -2245,12 +2248,12 @@ class BlockingInventory:
         path: str | os.PathLike[str],
         *,
         what: Literal["levels", "items", "report"] = "levels",
-        format: Literal["csv", "jsonl", "xlsx"] = "csv",
+        format: Literal["csv", "jsonl", "xlsx"] | None = None,
         for_excel: bool = False,
         separator: str | None = None,
-        at: int | datetime | None = None,
-        since: int | datetime | None = None,
-        until: int | datetime | None = None,
+        at: int | datetime | date | None = None,
+        since: int | datetime | date | None = None,
+        until: int | datetime | date | None = None,
         by_location: bool = False,
     ) -> ExportReport:
         """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
@@ -2266,18 +2269,20 @@ class BlockingInventory:
             path: The file to write.
             what: Whether to export levels, items or a report. The report has each item's opening
                 stock, its movements by type, and its closing stock.
-            format: File format.
+            format: File format. By default, a path that ends in `.xlsx`, `.jsonl` or `.ndjson`
+                gets that format, and any other path gets CSV.
             for_excel: Write codes and names so that a spreadsheet does not alter them, and add
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
                 decimal comma.
-            at: Export the levels as they were at this seq or time, as for `list_levels`.
-            since: First seq or booking time of a report. The default is the start of the history.
-            until: Last seq or booking time of a report. The default is now.
+            at: Export the levels as they were at this seq, time or date, as for `list_levels`.
+            since: First seq, time or date of a report. The default is the start of the history.
+            until: Last seq, time or date of a report. The default is now. A date includes its
+                whole day, in local time.
             by_location: Give a report one row for each item and location.
 
         Returns:
-            A report with the number of rows, the seq and the digest.
+            A report with the number of rows, the seq, the digest, the period and any warnings.
 
         Raises:
             StorageError: The file cannot be written.

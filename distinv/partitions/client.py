@@ -446,6 +446,9 @@ class PartitionedBackend(Backend):
     async def run_blocking(self, work: Callable[[], T]) -> T:
         return await self._clients[0].run_blocking(work)
 
+    def check_cancelled(self) -> None:
+        self._clients[0].check_cancelled()
+
     async def _check_all(self) -> TaskGroup:
         """Return the task group.
 

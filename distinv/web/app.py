@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from time import perf_counter
 from typing import Any
 
+import anyio
 import msgspec
 from attrs import frozen
 from starlette.applications import Starlette
@@ -32,6 +33,7 @@ from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
 from distinv.web.conditions import answer_query, etag_of, for_command, for_query
 from distinv.web.cors import SharedWithOrigins, checked_origins
+from distinv.web.downloads import DOWNLOADS_MAX, while_connected
 from distinv.web.files import IMPORTS_MAX, cut_short, export, import_file
 from distinv.web.guards import (
     AnonymousPolicy,
@@ -56,7 +58,7 @@ from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 REQUESTS_MAX = 1_000
 """Maximum number of concurrent requests, not counting streams."""
 
-_ADDED = cluster, export, import_file, watch
+_ADDED = cluster, import_file, watch
 """Operations from other modules. Importing these modules registers the operations."""
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
@@ -108,6 +110,7 @@ def make_app(
     requests = ConcurrencyLimit(REQUESTS_MAX, "requests")
     streams = ConcurrencyLimit(STREAMS_MAX, "open streams")
     imports = ConcurrencyLimit(IMPORTS_MAX, "imports")
+    downloads = anyio.Semaphore(DOWNLOADS_MAX)
     keys = KeysInUse(client)
     metrics = WebMetrics(access, {"requests": requests, "streams": streams})
 
@@ -126,6 +129,7 @@ def make_app(
             requests,
             streams,
             imports,
+            downloads,
             metrics,
         )
 
@@ -144,7 +148,7 @@ def make_app(
         open_route("/metrics", partial(_metrics, metrics, anonymous)),
     ]
     if stock is not None:
-        routes += Site(stock, access, anonymous, keys, requests).routes()
+        routes += Site(stock, access, anonymous, keys, requests, downloads).routes()
     if prefix := checked_prefix(path_prefix, [route.path for route in routes]):
         middleware.insert(0, Middleware(UnderPrefix, prefix))
     app = Starlette(
@@ -195,6 +199,7 @@ class _PathHandler:
     requests: ConcurrencyLimit
     streams: ConcurrencyLimit
     imports: ConcurrencyLimit
+    downloads: anyio.Semaphore
     metrics: WebMetrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -203,8 +208,11 @@ class _PathHandler:
         request = Request(scope, receive)
         headers = headers_of(scope)
         operation = self.operations["GET" if request.method == "HEAD" else request.method]
+        warnings: list[str] = []
 
         async def respond(response: Response) -> None:
+            for warning in warnings:
+                response.headers.append(WARNING_HEADER, warning)
             self.metrics.count(operation.name, response.status_code, start_s)
             await response(scope, receive, send)
 
@@ -220,6 +228,7 @@ class _PathHandler:
                 with self._limit_for(operation):
                     async with self.access.client(authorization) as client:
                         call, parts = await _read(operation, request, headers, client)
+                        call.warnings = warnings
                         try:
                             response = await self._run(operation, request, call, parts, sent)
                         except UnknownItem as error:
@@ -277,6 +286,8 @@ class _PathHandler:
             empty = answer_query(call.conditions, Response(media_type=operation.media))
             if request.method == "HEAD" or empty.status_code == 304:
                 return empty
+            if operation.run is export:
+                return await while_connected(request.receive, partial(self._export, call, parts))
             stream: Response = await operation.run(call, **parts)
             return stream
         with collecting_warnings(call.warnings):
@@ -284,8 +295,12 @@ class _PathHandler:
         response = _as_response(operation, request, result)
         for warning in call.warnings:
             LOGGER.warning("%s %s: %s", request.method, operation.path, warning)
-            response.headers.append(WARNING_HEADER, warning)
         return answer_query(call.conditions, response) if operation.method == "GET" else response
+
+    async def _export(self, call: Call, parts: Mapping[str, Any]) -> Response:
+        # A report waits for its turn, so that a job can still ask for twelve months at once.
+        async with self.downloads if call.name == "report" else nullcontext():
+            return await export(call, **parts)
 
 
 def _as_response(operation: Operation, request: Request, value: Any) -> Response:

@@ -13,6 +13,7 @@ import msgspec
 from starlette.responses import Response
 
 from distinv._util import platforms
+from distinv._util.messages import FOR_EXCEL, translate
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import asking, respelled, respelled_report
 from distinv.files.text_options import (
@@ -25,6 +26,7 @@ from distinv.files.text_options import (
 from distinv.layout import Layout
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
+from distinv.web.downloads import add_period
 from distinv.web.operations import Call, operation, query_arguments
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile, temporary_path
@@ -121,10 +123,15 @@ def _encoded(value: str | bool) -> str:
 class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     format: Literal["csv", "jsonl", "xlsx"] = "csv"
     for_excel: bool = False
+    """Write cells so that a spreadsheet does not change them. Not for `jsonl`."""
     separator: str | None = None
+    """The character between the columns. Not for `jsonl`."""
     at: str | None = None
+    """Only for `levels`: a seq, or an ISO 8601 time with a time zone."""
     since: str | None = None
+    """Only for a `report`: its first seq, or an ISO 8601 time with a time zone."""
     until: str | None = None
+    """Only for a `report`: its last seq, or an ISO 8601 time with a time zone."""
     by_location: bool = False
     """Give a report one row for each item and location."""
 
@@ -163,11 +170,16 @@ def cut_short(error: DistinvError) -> RequestError:
 async def export(call: Call, query: ExportOptions) -> Response:
     """Export a consistent snapshot of all stock (`levels`) or all `items`, or a stock `report`."""
     what = _one_of(call.name, "levels", "items", "report")
+    arguments = await query_arguments(call, query)
     with temporary_path(f"{what}.{query.format}") as path:
-        await call.client.export(path, what=what, **query_arguments(query))
+        report = await call.client.export(path, what=what, **arguments)
         # The file is deleted while it is open.
         file = open(path, "rb", opener=platforms.open_file)  # noqa: SIM115
-        return StoredFile(file).download(path.name, EXPORT_MEDIA[query.format])
+        response = StoredFile(file).download(path.name, EXPORT_MEDIA[query.format])
+    add_period(response, report.period)
+    own_terms = {FOR_EXCEL.template: "for_excel=true"}
+    call.warnings += [translate(text, own_terms) for text in report.warnings]
+    return response
 
 
 def _one_of(name: str, *known: str) -> Any:

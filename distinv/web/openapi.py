@@ -12,6 +12,7 @@ from distinv.api.json_values import details_of
 from distinv.client.client import InventoryClient
 from distinv.model import Change, Item, Level, Progress, Reservation
 from distinv.web.docstrings import description_of
+from distinv.web.downloads import PERIOD_HEADER
 from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
 from distinv.web.problems import RequestCode
@@ -54,7 +55,8 @@ RESPONSE_HEADERS = {
     "Content-Disposition": "Suggested name of the file.",
     "Retry-After": "With status 503 or 429, the number of seconds to wait before retrying.",
     "WWW-Authenticate": "With status 401, the required type of credential.",
-    WARNING_HEADER: "Warns of a reopened location, or of a replayed reservation that has ended.",
+    WARNING_HEADER: "Warns that the request may not have done what the caller meant.",
+    PERIOD_HEADER: "The period, time zone and kind of date of a report or of `at`, as JSON.",
 }
 _ERRORS = [
     each
@@ -162,7 +164,9 @@ def _success_headers(operation: Operation) -> dict[str, Any]:
     if operation.status == 201:
         names.append("Location")
     if operation.media in EXPORT_MEDIA.values():
-        names.append("Content-Disposition")
+        names += ["Content-Disposition", PERIOD_HEADER]
+    if operation.name in ("export", "ledger", "level", "list_levels"):
+        names.append(WARNING_HEADER)
     if operation.name in ("put_location", "execute", "reserve", "backorder", "commit"):
         names.append(WARNING_HEADER)
     return _headers(*names)

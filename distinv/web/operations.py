@@ -26,6 +26,7 @@ from distinv.api.ended_reservations import warn_of_ended_receipt
 from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
 from distinv.api.open_orders import explain_open_orders
+from distinv.api.periods import year_warnings
 from distinv.api.query_builders import ReadOptions
 from distinv.api.unused_times import warn_of_unused_times
 from distinv.client.client import InventoryClient
@@ -260,7 +261,7 @@ def query(
     """
 
     async def run(call: Call, query: ReadQuery) -> Any:
-        arguments = query_arguments(query)
+        arguments = await query_arguments(call, query)
         return await getattr(call.client, builder.__name__)(*_in_path(call, path), **arguments)
 
     operation("GET", path)(_named_after(builder, run, summary, query=kind))
@@ -287,26 +288,30 @@ def reads(query: ReadQuery) -> ReadOptions:
     return {"read": query.read, "min_seq": query.min_seq}
 
 
-def query_arguments(query: msgspec.Struct) -> dict[str, Any]:
+async def query_arguments(call: Call, query: msgspec.Struct) -> dict[str, Any]:
     """Convert a query string to keyword arguments. Raises InvalidRequest."""
     arguments = msgspec.structs.asdict(query)
     for name, text in arguments.items():
         if name == "after":
             arguments[name] = decode_cursor(text)
-        elif name in MOMENTS:
-            arguments[name] = _seq_or_time(name, text)
+        elif name in MOMENTS and text is not None:
+            takes_seq = not isinstance(query, UncountedListing)
+            arguments[name] = _parse_moment(name, text, takes_seq=takes_seq)
+    backend = backend_of(call.client)
+    call.warnings += await year_warnings(backend, arguments, spelling="{}={}", needs_time=True)
     return arguments
 
 
-def _seq_or_time(name: str, text: str | None) -> int | datetime | None:
+def _parse_moment(name: str, text: str, *, takes_seq: bool) -> int | datetime:
     """Parse one of the parameters in `MOMENTS`. Raises InvalidRequest."""
-    if text is None or (text.isdecimal() and len(text) < 19):
-        return None if text is None else int(text)
+    if takes_seq and text.isdecimal() and len(text) < 19:
+        return int(text)
     try:
         return parse_time(text, local=False)
     except ValueError:
+        expected = "a seq, or a time" if takes_seq else "a time"
         raise InvalidRequest(
-            f"`{name}` must be a seq, or a time with a time zone, such as 2027-01-31T18:00Z or "
+            f"`{name}` must be {expected} with a time zone, such as 2027-01-31T18:00Z or "
             "2027-01-31T19:00%2B01:00 (`+` must be encoded in a URL)."
         ) from None
 

@@ -255,7 +255,8 @@ class LevelListing(Listing):
 
 
 class UncountedListing(Listing):
-    since: Annotated[str | None, msgspec.Meta(description="An ISO 8601 time with a zone.")] = None
+    since: str | None = None
+    """An ISO 8601 time with a time zone. Levels that were counted since then are left out."""
 
 
 class BasketQuery(ReadQuery):

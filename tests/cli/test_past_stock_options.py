@@ -74,3 +74,26 @@ def test_report_of_one_day_includes_that_whole_day(shop: CommandLine, tmp_path: 
     (row,) = [line for line in file.read_text("utf-8").splitlines() if "report-1" in line]
     assert '"main"' in row
     assert row.endswith(",3,0,0,0,0,7")
+
+
+def test_export_states_its_period_and_warnings(shop: CommandLine, tmp_path: Path) -> None:
+    stocked(shop, "00417")
+    file = str(tmp_path / "report.csv")
+    ran = shop("export", file, "--what", "report", "--since", "2001-01-01")
+    assert len(ran.out.splitlines()) == 1
+    assert "report from 2001-01-01 00:00:00" in ran.err
+    assert ran.err.count("--for excel") == 1
+    assert "levels at 2001-01-01 23:59:59" in shop("export", file, "--at", "2001-01-01").err
+    result = shop("export", file, "--what", "report", "--since", "1", "--json").json
+    assert result["period"]["since_seq"] == 1
+    assert result["warnings"][0].endswith("--for excel")
+
+
+@pytest.mark.parametrize(
+    ("command", "option", "day"),
+    [("ledger", "--since", "01-01"), ("ledger", "--until", "12-31"), ("levels", "--at", "12-31")],
+)
+def test_year_is_said_to_be_a_seq(shop: CommandLine, command: str, option: str, day: str) -> None:
+    ran = shop(command, option, "2025")
+    assert f"{option} 2025 was read as seq 2025" in ran.err
+    assert f"write {option} 2025-{day}" in ran.err

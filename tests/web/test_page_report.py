@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 import test_page
 
@@ -34,3 +36,43 @@ async def test_export_route_takes_a_period(shop):
     await shop.client.purchase({"MUG": 1})
     text = await shop.text(f"/exports/report?since={sale.seq}&until={sale.seq}&by_location=true")
     assert '"MUG","Blue mug","main","each",5,0,2,0,0,0,0,3\n' in text
+
+
+async def test_export_route_states_its_period_and_warnings(shop):
+    await shop.client.put_item("=杯")
+    await shop.client.receive({"=杯": 1})
+    headers = (await shop.get("/exports/report?since=2001-01-01T00:00%2B01:00")).headers
+    period = json.loads(headers["distinv-period"])
+    assert (period["since"], period["time_zone"]) == ("2001-01-01T00:00:00+01:00", "UTC+01:00")
+    assert headers["distinv-warning"].endswith("for_excel=true")
+
+
+@pytest.mark.parametrize("path", ["/ledger?since", "/levels/MUG?at", "/exports/report?until"])
+async def test_year_is_said_to_be_a_seq(shop, path):
+    warning = (await shop.get(f"{path}=2025")).headers["distinv-warning"]
+    assert "=2025 was read as seq 2025" in warning
+    advised = await shop.get(f"{path}={warning.rpartition('=')[2]}")
+    assert advised.status == 200
+    assert "distinv-warning" not in advised.headers
+
+
+async def test_page_states_the_period_and_the_zone(shop):
+    assert "in the time zone" in await shop.text("/ui/report")
+    response = await shop.get("/ui/download?table=report&from=2026-01-01&to=2026-01-31")
+    name = response.headers["content-disposition"]
+    assert "report-2026-01-01-to-2026-01-31-" in name
+    assert name.endswith('-by-booking-date.csv"')
+
+
+async def test_openapi_offers_a_seq_exactly_where_a_route_takes_one(shop):
+    await shop.client.open_count()
+    for path, methods in (await shop.get("/openapi.json")).json["paths"].items():
+        for parameter in methods.get("get", {}).get("parameters", ()):
+            name = parameter["name"]
+            if name not in ("at", "since", "until"):
+                continue
+            url = path.format(id=1, sku="MUG", what="levels" if name == "at" else "report")
+            takes_seq = (await shop.get(f"{url}?{name}=3")).status == 200
+            assert ("seq" in parameter["description"]) == takes_seq, url
+            assert ("a seq" in await shop.text(f"{url}?{name}=soon")) == takes_seq, url
+            assert (await shop.get(f"{url}?{name}=2999-01-01T00:00Z")).status == 200

@@ -5,8 +5,9 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
+from distinv._util.messages import FOR_EXCEL, translate
 from distinv.cli.connection import with_client
 from distinv.cli.files.report import show_details, some_names, summary_of
 from distinv.cli.files.undo import run_undo
@@ -17,7 +18,8 @@ from distinv.cli.times import add_moment, exact_time, seq_or_time
 from distinv.errors import AnswerNeeded, InvalidRequest
 
 if TYPE_CHECKING:
-    from distinv.model import ImportReport
+    from distinv.client.client import InventoryClient
+    from distinv.model import ExportReport, ImportReport
 
 _SHARED_OPTIONS = (
     "format",
@@ -375,35 +377,42 @@ def _separator_of(options: argparse.Namespace) -> str | None:
 
 
 def _export(options: argparse.Namespace) -> int:
+    from distinv.api.periods import describe_moment, describe_period
+
     if options.file == "-":
         raise InvalidRequest(
             "cannot export to standard output, because an export is written atomically; give a "
             "file name"
         )
-    format = options.format or _format_by_extension(str(options.file))
-    report = with_client(
-        options,
-        lambda client: client.export(
+    report = with_client(options, lambda client: _export_file(client, options))
+    digest = f", digest {report.digest}" if report.digest else ""
+    show_lines(options, report, f"{report.path}: {report.rows} rows at seq {report.seq}{digest}")
+    # Scripts read the line above, so nothing else goes to standard output.
+    if report.period and not options.json:
+        as_text = describe_period if options.what == "report" else describe_moment
+        say(f"{options.what} {as_text(report.period)}", to=sys.stderr)
+    for warning in report.warnings:
+        say(f"warning: {warning}", to=sys.stderr)
+    return DONE
+
+
+async def _export_file(client: InventoryClient, options: argparse.Namespace) -> ExportReport:
+    """Run the export, and put its warnings in the terms of the command line."""
+    from attrs import evolve
+
+    from distinv.files.plain_texts import keeping_messages
+
+    with keeping_messages():
+        report = await client.export(
             options.file,
             what=options.what,
-            format=format,
+            format=options.format,
             for_excel=options.reader == "excel",
             at=options.at,
             since=options.since,
             until=options.until,
             by_location=options.by_location,
             separator=_separator_of(options),
-        ),
-    )
-    digest = f", digest {report.digest}" if report.digest else ""
-    line = f"{report.path}: {report.rows} rows at seq {report.seq}{digest}"
-    return show_lines(options, report, line)
-
-
-def _format_by_extension(file_name: str) -> Literal["csv", "jsonl", "xlsx"]:
-    name = file_name.lower()
-    if name.endswith((".jsonl", ".ndjson")):
-        return "jsonl"
-    if name.endswith(".xlsx"):
-        return "xlsx"
-    return "csv"
+        )
+    own_terms = {FOR_EXCEL.template: "--for excel"}
+    return evolve(report, warnings=tuple(translate(text, own_terms) for text in report.warnings))

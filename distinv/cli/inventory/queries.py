@@ -12,7 +12,7 @@ from distinv.cli.inventory.handlers import arguments_of, lists, read_pages, send
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_page, show_receipt
 from distinv.cli.options import Commands, reads_file, utf8_path, whole
 from distinv.cli.output import say, show_lines
-from distinv.cli.times import add_moment, seq_or_time
+from distinv.cli.times import add_moment, seq_or_time, warn_of_years
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -167,8 +167,10 @@ async def _named_levels(client: InventoryClient, options: argparse.Namespace) ->
 
 def _ledger(options: argparse.Namespace) -> int:
     if reads_file(options, options.file, "--file FILE"):
+        from distinv.api.blocking import run_now
         from distinv.runtime.maintenance.ledger_archive import read_ledger
 
+        run_now(warn_of_years(options, None))
         page = read_ledger(options.file, **arguments_of(options, "ledger"))
     else:
         page = read_pages(options, "ledger")

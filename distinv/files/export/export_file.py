@@ -4,16 +4,37 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from distinv._util.messages import Message
+from distinv._util.messages import FOR_EXCEL, Message
+from distinv.api.json_values import plain
+from distinv.api.periods import describe_period
 from distinv.errors import InvalidRequest, StorageError
-from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
+from distinv.files.export.writing import (
+    Numeral,
+    first_altered_cell,
+    replacing,
+    spreadsheet_rows,
+    write_rows,
+)
 from distinv.files.parsing.cells import check_separator
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
-from distinv.model import ExportReport
+from distinv.model import ExportReport, Period
+
+_BATCH_ROWS = 500
+"""Number of rows that are written between two checks for cancellation."""
+
+
+def _format_by_suffix(path: Path) -> str:
+    name = path.name.lower()
+    if name.endswith((".jsonl", ".ndjson")):
+        return "jsonl"
+    if name.endswith(".xlsx"):
+        return "xlsx"
+    return "csv"
 
 
 def _check_options(format: str, separator: str | None, *, for_excel: bool) -> None:
@@ -33,12 +54,24 @@ class ExportFile:
     """A path and a format. Nothing is written until all rows are known."""
 
     def __init__(
-        self, path: str | os.PathLike[str], format: str, *, for_excel: bool, separator: str | None
+        self,
+        path: str | os.PathLike[str],
+        format: str | None,
+        *,
+        for_excel: bool,
+        separator: str | None,
+        check_cancelled: Callable[[], None],
     ) -> None:
         """Raises InvalidRequest if an argument is invalid."""
+        if format is None:
+            format = _format_by_suffix(Path(path))
         _check_options(format, separator, for_excel=for_excel)
         self.format = format
         self.for_excel = for_excel or format == "xlsx"
+        self.period: Period | None = None
+        """The period to state in the summary and the result."""
+        self._check_cancelled = check_cancelled
+        self._altered_cell: str | None = None
         self._separator = separator or ","
         self._path = Path(path)
         if not self._path.name:
@@ -54,15 +87,27 @@ class ExportFile:
         Raises StorageError if writing fails, or InvalidRequest if the format cannot hold the data.
         """
         columns = next(rows)
+        rows = self._checked(rows)
+        title = ""
+        if what == "report" and self.period:  # Equal levels must give identical files.
+            title = describe_period(self.period)
         if self.for_excel:
             rows = spreadsheet_rows(columns, rows, is_csv=self.format == "csv")
         summary_path = self._path.with_name(f"{self._path.name}.json")
         try:
             with replacing(summary_path) as summary, replacing(self._path) as part:
                 count = write_rows(
-                    part, self.format, columns, rows, self._separator, bom=self.for_excel
+                    part,
+                    self.format,
+                    columns,
+                    rows,
+                    self._separator,
+                    bom=self.for_excel,
+                    title=title,
                 )
                 metadata = {"what": what, "rows": count, "seq": seq, "digest": digest}
+                if self.period:
+                    metadata["period"] = plain(self.period)
                 summary.write_text(json.dumps(metadata) + "\n", "utf-8")
                 # A crash between the two renames must not leave the old summary with new rows.
                 summary_path.unlink(missing_ok=True)
@@ -75,7 +120,29 @@ class ExportFile:
                     cause=error.strerror,
                 )
             ) from None
-        return ExportReport(os.fspath(self._path), count, seq, digest)
+        return ExportReport(
+            os.fspath(self._path), count, seq, digest, period=self.period, warnings=self._warnings()
+        )
+
+    def _checked(self, rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
+        """Yield the rows until the export is cancelled, and look for a cell to warn of."""
+        is_plain_csv = self.format == "csv" and not self.for_excel
+        while batch := list(islice(rows, _BATCH_ROWS)):
+            self._check_cancelled()
+            if is_plain_csv and self._altered_cell is None:
+                self._altered_cell = first_altered_cell(batch)
+            yield from batch
+
+    def _warnings(self) -> tuple[str, ...]:
+        if self._altered_cell is None:
+            return ()
+        warning = Message(
+            "a spreadsheet would change cells such as {cell!a:.40}; to open the file in one, "
+            "export it with {option}",
+            cell=self._altered_cell,
+            option=FOR_EXCEL,
+        )
+        return (warning,)
 
     def in_units(self, quantity: int, scale: int) -> int | float | str:
         """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""

@@ -11,6 +11,8 @@ from attrs import frozen
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
+from distinv.api.past_arguments import moment_of
+from distinv.api.periods import period_of
 from distinv.errors import InvalidRequest
 from distinv.files.export.export_file import ExportFile
 from distinv.files.export.exporting import COLUMNS, ConsistentExport
@@ -37,6 +39,7 @@ async def export(
             raise InvalidRequest(
                 Message("each partition has its own seqs, so 'since' and 'until' must be times")
             )
+        file.period = await period_of(backend, since, until)
         return await backend.export(lambda: _ReportExport(file, report))
     if what not in COLUMNS:
         raise InvalidRequest(
@@ -48,6 +51,9 @@ async def export(
         raise InvalidRequest(
             Message("only a report has a period or rows by location; set 'what' to report")
         )
+    if at is not None:
+        moment_of("at", at)  # This rejects an invalid value.
+        file.period = await period_of(backend, None, at)
     if at is None or isinstance(at, datetime):
         return await backend.export(lambda: ConsistentExport(file, what, at))
     # A seq belongs to one cluster, so partitions must reject it rather than each read their own.

@@ -19,6 +19,7 @@ from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
 from distinv.files.words import MONTHS, NO, YES
 
 _SHEET_ROWS_MAX = 1_048_575
+_HEADER_CHARS_MAX = 255
 _CELL_CHARS_MAX = 32_767
 """Maximum length of a spreadsheet cell, in UTF-16 code units."""
 _ESCAPE = r"_x[0-9A-Fa-f]{4}|[\x00-\x08\x0b-\x1f\ufffe\uffff]"
@@ -32,6 +33,18 @@ _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 """Matches the numbers that a spreadsheet shows exactly as they are written."""
 _MONTHS = frozenset(month[:3] for month in MONTHS)
 _WORD = re.compile(r"[^\W\d_]+")
+_MONTH = (
+    "(?:jan(?:uary)?|feb(?:ruary)?|mar(?:ch)?|apr(?:il)?|may|june?|july?|aug(?:ust)?"
+    "|sep(?:t|tember)?|oct(?:ober)?|nov(?:ember)?|dec(?:ember)?)"
+)
+_ALTERED = re.compile(
+    rf"""[=+@].+ | -(?![1-9]\d*$).+                            # Formulas.
+    | (?=\d) (?: 0\d+ | \d{{12,}} | \d+\.\d*0 | \d+(?:\.\d+)?e[+-]?\d\d?  # Numbers.
+      | [0-3]?\d [-/] (?:[0-3]?\d | {_MONTH}) (?:[-/]\d{{2,4}})? )  # Dates.
+    | (?=[jfmasond]) {_MONTH} -? \d\d?""",
+    re.VERBOSE | re.IGNORECASE | re.DOTALL | re.ASCII,
+)
+"""Matches text that spreadsheets change. `as_text` also protects text that they only might."""
 
 
 class Numeral(str):
@@ -51,6 +64,12 @@ def as_text(text: str) -> str:
     if has_special_start or is_padded or folded in YES | NO or _resembles_number_or_date(folded):
         return '="' + text.replace('"', '""') + '"'
     return text
+
+
+def first_altered_cell(rows: Iterable[Sequence[Any]]) -> str | None:
+    """Return the first text that a spreadsheet would change on opening these rows as plain CSV."""
+    texts = [cell for row in rows for cell in row if type(cell) is str]  # This skips a `Numeral`.
+    return next(filter(_ALTERED.fullmatch, dict.fromkeys(texts)), None)
 
 
 def _resembles_number_or_date(folded: str) -> bool:
@@ -99,15 +118,16 @@ def write_rows(
     separator: str = ",",
     *,
     bom: bool = False,
+    title: str = "",
 ) -> int:
     """Write the rows and return their number. The same rows always produce the same bytes.
 
     `bom` adds a byte-order mark, which spreadsheets need to recognize UTF-8. Raises OSError if
     writing fails, or InvalidRequest if the format cannot hold the rows. Use `replacing` to avoid
-    leaving a partial file.
+    leaving a partial file. Only a workbook has room for a `title`.
     """
     if format == "xlsx":
-        return _write_workbook(path, columns, rows)
+        return _write_workbook(path, columns, rows, title)
     count = 0
     encoding = "utf-8-sig" if bom else "utf-8"
     # Only rejected JSON lines can contain lone surrogates. Stored text never does.
@@ -183,7 +203,9 @@ def _is_xml(text: str) -> bool:
     return text.startswith("<r>") and text.endswith("</r>")
 
 
-def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
+def _write_workbook(
+    path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str
+) -> int:
     """Write the rows as an xlsx workbook and return their number."""
     try:
         import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
@@ -196,15 +218,22 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
     options = {"constant_memory": True, "use_zip64": True}
     try:
         with path.open("wb") as file, xlsxwriter.Workbook(file, options) as book:
-            book.set_properties({"created": EXPORTED_AT})  # This keeps the output reproducible.
-            return _write_sheet(book, columns, rows)
+            properties: dict[str, object] = {"created": EXPORTED_AT}  # For reproducible output.
+            if title:
+                properties["title"] = title
+            book.set_properties(properties)
+            return _write_sheet(book, columns, rows, title)
     except xlsxwriter.exceptions.FileCreateError as error:
         raise error.args[0] from None  # Callers expect the OSError that xlsxwriter has wrapped.
 
 
-def _write_sheet(book: Any, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
+def _write_sheet(
+    book: Any, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str
+) -> int:
     """Add a sheet, and return its number of rows. Raises InvalidRequest rather than lose data."""
     sheet = book.add_worksheet()
+    if title:  # A further row or sheet would disturb the programs that read the workbook.
+        sheet.set_header(f"&L{title}"[:_HEADER_CHARS_MAX])  # openpyxl requires the alignment.
     text_format = book.add_format({"num_format": "@"})  # Codes stay text even if they are edited.
     sheet.set_column(0, 1, width=30)  # These are the SKU and the name.
     sheet.freeze_panes(1, 0)

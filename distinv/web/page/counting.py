@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from zlib import crc32
 
-from distinv._util.times import parse_time
+from distinv._util.times import UnknownZone, parse_time
 from distinv.api.history.features import Feature
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
@@ -42,8 +42,13 @@ def typed_time(visit: Visit) -> datetime | None:
         return None
     if visit.has_server_before(Feature.DATED_COUNTS):
         raise FormError(_("The servers need an upgrade to accept the time of a count."))
-    with suppress(ValueError):
+    try:
         time = parse_time(text)
+    except UnknownZone as error:
+        raise FormError(visit.explain(error)) from None
+    except ValueError:
+        pass
+    else:
         latest = max(datetime.now(UTC), visit.now()) + _CLOCK_AHEAD
         if datetime_of(0) < time < latest:
             return time

@@ -5,16 +5,17 @@ from __future__ import annotations
 from codecs import BOM_UTF8
 from functools import partial
 
+import anyio
 from starlette.responses import Response
 
-from distinv.web.guards import ConcurrencyLimit
+from distinv.web.downloads import add_period, while_connected
 from distinv.web.page import history, orders, overview, report, stocktakes
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Table
 from distinv.web.page.spreadsheets import attachment, csv_line
 from distinv.web.page.upload_store import cannot_store
 from distinv.web.page.visit import PageRoute, Visit
-from distinv.web.problems import RequestError
+from distinv.web.problems import RequestError, busy
 from distinv.web.temporary import StoredFile
 
 TABLES = {
@@ -25,38 +26,51 @@ TABLES = {
     "stocktake": stocktakes.table,
 }
 """The lists that can be downloaded. Each function reads its filters from the visit's query."""
-DOWNLOADS_MAX = 4
-"""Maximum number of lists that are being written at the same time."""
 ROWS_MAX = 1_048_575
 """Number of rows that a spreadsheet can open. It would drop any further rows."""
 
 
-def routes() -> list[PageRoute]:
-    limit = ConcurrencyLimit(DOWNLOADS_MAX, "downloads")
-    return [PageRoute("GET", "/ui/download", partial(_download, limit))]
+def routes(slots: anyio.Semaphore) -> list[PageRoute]:
+    """`slots` limits the concurrent downloads, including the reports of the HTTP API."""
+    return [PageRoute("GET", "/ui/download", partial(_download, slots))]
 
 
-async def _download(limit: ConcurrencyLimit, visit: Visit) -> Response:
+async def _download(slots: anyio.Semaphore, visit: Visit) -> Response:
+    if slots.value == 0:
+        raise busy("There are too many downloads. Try again later.")
+    async with slots:
+        return await while_connected(visit.request.receive, partial(_prepare, visit))
+
+
+async def _prepare(visit: Visit) -> Response:
     _, build = visit.language, TABLES.get(visit.query.get("table", ""))
     if build is None:
         raise RequestError(404, "not_found", _("There is no such list."))
     try:
-        with limit:
-            table = await build(visit)
-            # The file is complete before it is sent, so an outage cannot leave a shortened list.
-            return attachment(await _write(visit, table), table.name)
+        table = await build(visit)
+        # The file is complete before it is sent, so an outage cannot leave a shortened list.
+        stored = await _write(visit, table)
     except FormError as error:
         raise RequestError(400, "invalid_request", str(error)) from None
     except OSError as error:
         raise cannot_store(_, error) from None
+    if table.period is None:
+        return attachment(stored, table.name)
+    response = stored.download(report.file_name(table.period), "text/csv")
+    add_period(response, table.period)
+    return response
 
 
 async def _write(visit: Visit, table: Table) -> StoredFile:
     _, stored, count = visit.language, StoredFile(), 0
-    stored.file.write(BOM_UTF8 + csv_line(table.headings, _))
-    async for row in table.rows:
-        if (count := count + 1) > ROWS_MAX:
-            raise FormError(_("This list is too long for a spreadsheet. Filter it first."))
-        stored.file.write(csv_line(row, _))
+    try:
+        stored.file.write(BOM_UTF8 + csv_line(table.headings, _))
+        async for row in table.rows:
+            if (count := count + 1) > ROWS_MAX:
+                raise FormError(_("This list is too long for a spreadsheet. Filter it first."))
+            stored.file.write(csv_line(row, _))
+    except BaseException:
+        stored.file.close()  # The traceback would keep the file until a garbage collection.
+        raise
     stored.finish()
     return stored

@@ -12,7 +12,7 @@ from anyio.lowlevel import checkpoint
 from attrs import frozen
 
 from distinv.errors import DistinvError, Unavailable, VersionMismatch
-from distinv.model import Cursor, Page
+from distinv.model import Cursor, Page, Period
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
 
@@ -37,6 +37,8 @@ class Table:
     """Stem for the name of a file."""
     headings: Sequence[str]
     rows: AsyncIterator[Row]
+    period: Period | None = None
+    """The period of a stock report."""
 
 
 @frozen

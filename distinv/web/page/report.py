@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from datetime import datetime
 
 from starlette.responses import Response
 
+from distinv._util.times import UnknownZone, check_local_zone
+from distinv._util.zones import local_zone_name
 from distinv.api.backend import backend_of
+from distinv.api.periods import period_of
 from distinv.files.export.report import StockReport
-from distinv.model import Item
+from distinv.model import Item, Period
 from distinv.web.page.history import chosen_days
 from distinv.web.page.listing import Row, Table, cooperatively
 from distinv.web.page.visit import PageRoute, Visit
@@ -19,7 +24,11 @@ def routes() -> list[PageRoute]:
 
 
 async def _form(visit: Visit) -> Response:
-    return visit.render("report")
+    try:
+        check_local_zone()
+    except UnknownZone as error:
+        visit.fail(error)
+    return visit.render("report", 200, time_zone=local_zone_name())
 
 
 async def table(visit: Visit) -> Table:
@@ -44,7 +53,16 @@ async def table(visit: Visit) -> Table:
         "unknown_entries": _("Entries with an archived original"),
     }
     headings = [labels[column] for column in report.headings()]
-    return Table("report", headings, cooperatively(_rows(report)))
+    period = await period_of(backend_of(visit.client), since, until)
+    return Table("report", headings, cooperatively(_rows(report)), period)
+
+
+def file_name(period: Period) -> str:
+    """Return a name that states the period, for which the columns have no room."""
+    first_day = period.since.date() if period.since else "start"
+    last_day = (period.until or datetime.now()).date()
+    zone = re.sub(r"[^A-Za-z0-9+]+", "-", period.time_zone)
+    return f"report-{first_day}-to-{last_day}-{zone}-by-{period.dated_by}-date.csv"
 
 
 def _rows(report: StockReport) -> Iterator[Row]:

@@ -69,7 +69,6 @@ _MODULES = (
     barcodes,
     stocktakes,
     uploads,
-    downloads,
 )
 """The modules that contribute routes."""
 
@@ -93,15 +92,19 @@ class Site:
     _anonymous: AnonymousPolicy
     _keys: KeysInUse
     _limit: ConcurrencyLimit
+    _downloads: anyio.Semaphore
     _confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]] = field(
         factory=WeakKeyDictionary
     )
     """The claims of each visitor's client, and the time when a server last confirmed them."""
-    _routes: list[PageRoute] = field(
-        factory=lambda: [route for each in _MODULES for route in each.routes()]
-    )
+    _routes: list[PageRoute] = field(init=False)
     _clock: ClusterClock = field(factory=ClusterClock)
     _counting_lock: anyio.Lock = field(factory=anyio.Lock)
+
+    @_routes.default
+    def _collect_routes(self) -> list[PageRoute]:
+        routes = [route for module in _MODULES for route in module.routes()]
+        return [*routes, *downloads.routes(self._downloads)]
 
     def routes(self) -> list[Route]:
         routes = [

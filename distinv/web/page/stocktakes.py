@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from distinv._util.times import parse_time
+from distinv._util.times import UnknownZone, parse_time
 from distinv.client.attempts import is_unsupported
 from distinv.errors import (
     DistinvError,
@@ -266,6 +266,8 @@ async def _uncounted_since(visit: Visit, count: Count) -> Uncounted:
         return Uncounted(None)  # Each scan loads this view, which must stay cheap.
     try:
         since = parse_time(visit.query["since"])
+    except UnknownZone as error:
+        return Uncounted(None, problem=visit.explain(error))
     except (ValueError, OverflowError):
         return Uncounted(None, problem=_("Enter an unambiguous date and time."))
     levels = visit.client.iter_uncounted(count, since=since, timeout=READ_TIMEOUT_S)

@@ -1,0 +1,83 @@
+"""The format that an export chooses, and the period and the warnings that it reports."""
+
+import json
+import zipfile
+from datetime import UTC, datetime
+
+import pytest
+
+from distinv import InventoryStore, Period
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.api.periods import year_warnings
+
+NOW = datetime(2026, 3, 2, 12, tzinfo=UTC)
+
+
+@pytest.fixture
+def store():
+    with InventoryStore(clock=lambda: int(NOW.timestamp()) * 10**6) as store:
+        store.put_item("FLOUR", unit="kg", scale=3)
+        store.receive({"FLOUR": 5_000})
+        store.adjust({"FLOUR": -1_125})
+        yield store
+
+
+@pytest.mark.parametrize(
+    ("name", "start"), [("a.XLSX", b"PK"), ("a.jsonl", b"{"), ("a.ndjson", b"{"), ("a.json", b'"')]
+)
+def test_suffix_chooses_the_format_unless_one_is_given(store, tmp_path, name, start):
+    path = tmp_path / name
+    store.export(path)
+    assert path.read_bytes().startswith(start)
+    store.export(path, format="csv")
+    assert path.read_bytes().startswith(b'"sku"')
+
+
+@pytest.mark.parametrize("sku", ["=1+1", "00417", "-A1", "4006381333931", "1E5", "3-4", "SEPT2"])
+@pytest.mark.parametrize("what", ["levels", "items", "report"])
+def test_plain_csv_warns_once_of_cells_that_a_spreadsheet_changes(store, tmp_path, sku, what):
+    store.put_item(sku, name=sku)
+    store.receive({sku: 1})
+    path = tmp_path / "a.csv"
+    (warning,) = store.export(path, what=what).warnings
+    assert type(warning) is str
+    assert sku in warning
+    assert warning.endswith("for_excel=True")
+    assert f'\n"{sku}",' in path.read_text()
+    assert store.export(path, what=what, for_excel=True).warnings == ()
+    assert store.export(path, what=what, format="jsonl").warnings == ()
+
+
+@pytest.mark.parametrize("what", ["levels", "items", "report"])
+def test_ordinary_csv_has_no_warning(store, tmp_path, what):
+    for sku in ("85123A", "84997E", "22423", "0", "100-200-3", "12 Marbles", "DECK-1", "no", "-"):
+        store.put_item(sku, name=sku)
+        store.receive({sku: 1})
+    assert store.export(tmp_path / "a.csv", what=what).warnings == ()
+
+
+def test_period_is_in_the_result_the_summary_and_the_workbook(store, tmp_path):
+    until = datetime.fromisoformat("2026-03-31T18:00:00+05:30")
+    report = store.export(tmp_path / "a.xlsx", what="report", since=2, until=until)
+    assert report.period == Period(since=NOW, since_seq=2, until=until, time_zone="UTC+05:30")
+    summary = json.loads((tmp_path / "a.xlsx.json").read_text())
+    assert summary["period"]["until"] == until.isoformat()
+    with zipfile.ZipFile(report.path) as book:
+        for part in ("docProps/core.xml", "xl/worksheets/sheet1.xml"):
+            assert f"to {until}, time zone UTC+05:30, by booking date" in book.read(part).decode()
+
+
+@pytest.mark.parametrize(("seq", "time"), [(0, None), (2, NOW)])
+def test_export_at_a_seq_states_its_moment(store, tmp_path, seq, time):
+    period = store.export(tmp_path / "a.csv", at=seq).period
+    assert (period.since, period.until, period.until_seq) == (None, time, seq)
+
+
+def test_year_warning_has_the_time_of_the_command(store):
+    while store.receive({"FLOUR": 1}).seq < 2000:
+        pass
+    ends = {"since": 417, "until": 2000}
+    (warning,) = run_now(year_warnings(backend_of(store), ends, spelling="{}={}", needs_time=False))
+    assert f"seq 2000 (booked {NOW.astimezone()})" in warning
+    assert warning.endswith("until=2000-12-31")
