@@ -264,6 +264,7 @@ class AsyncInventory(AsyncMethods):
         since: int | datetime | date | None = None,
         until: int | datetime | date | None = None,
         by_location: bool = False,
+        dated_by: Literal["booking", "event"] = "booking",
     ) -> ExportReport:
         """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
 
@@ -289,6 +290,8 @@ class AsyncInventory(AsyncMethods):
             until: Last seq, time or date of a report. The default is now. A date includes its
                 whole day, in local time.
             by_location: Give a report one row for each item and location.
+            dated_by: Whether a report counts a movement when it was booked, or when it happened.
+                With "event", `since` and `until` cannot be seqs.
 
         Returns:
             A report with the number of rows, the seq, the digest, the period and any warnings.
@@ -316,5 +319,6 @@ class AsyncInventory(AsyncMethods):
             since=start_of(since),
             until=end_of(until),
             by_location=by_location,
+            dated_by=dated_by,
         )
         return await with_plain_texts(exporting)

@@ -8,7 +8,11 @@ from contextlib import (
     AbstractAsyncContextManager,
 )
 from datetime import date, datetime, timedelta
-from typing import Any, Literal, Unpack
+from typing import (
+    Any,
+    Literal,
+    Unpack,
+)
 from uuid import UUID
 
 from distinv.api import calls, paging, query_builders

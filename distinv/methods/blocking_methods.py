@@ -9,7 +9,12 @@ from contextlib import (
     AbstractContextManager,
 )
 from datetime import date, datetime, timedelta
-from typing import Any, Literal, Unpack, cast
+from typing import (
+    Any,
+    Literal,
+    Unpack,
+    cast,
+)
 from uuid import UUID
 
 from distinv.api import calls, paging, query_builders
@@ -2255,6 +2260,7 @@ class BlockingInventory:
         since: int | datetime | date | None = None,
         until: int | datetime | date | None = None,
         by_location: bool = False,
+        dated_by: Literal["booking", "event"] = "booking",
     ) -> ExportReport:
         """Write a consistent snapshot of all levels or all items, or a stock report, to a file.
 
@@ -2280,6 +2286,8 @@ class BlockingInventory:
             until: Last seq, time or date of a report. The default is now. A date includes its
                 whole day, in local time.
             by_location: Give a report one row for each item and location.
+            dated_by: Whether a report counts a movement when it was booked, or when it happened.
+                With "event", `since` and `until` cannot be seqs.
 
         Returns:
             A report with the number of rows, the seq, the digest, the period and any warnings.
@@ -2301,6 +2309,7 @@ class BlockingInventory:
                 since=since,
                 until=until,
                 by_location=by_location,
+                dated_by=dated_by,
             )
         )
 

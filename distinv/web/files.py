@@ -134,6 +134,10 @@ class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """Only for a `report`: its last seq, or an ISO 8601 time with a time zone."""
     by_location: bool = False
     """Give a report one row for each item and location."""
+    dated_by: Literal["booking", "event"] = "booking"
+    """Count movements when they were booked, or when they happened. `event` is only for a
+    `report`, whose `since` and `until` must then be times.
+    """
 
 
 @operation("POST", "/imports/{kind}")

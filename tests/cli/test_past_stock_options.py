@@ -97,3 +97,9 @@ def test_year_is_said_to_be_a_seq(shop: CommandLine, command: str, option: str, 
     ran = shop(command, option, "2025")
     assert f"{option} 2025 was read as seq 2025" in ran.err
     assert f"write {option} 2025-{day}" in ran.err
+
+
+def test_report_can_be_dated_by_event(shop: CommandLine, tmp_path: Path) -> None:
+    command = "export", str(tmp_path / "report.csv"), "--what", "report", "--dated-by", "event"
+    assert "by event date" in shop(*command).err
+    assert "needs dates or times" in shop(*command, "--since", "1").err

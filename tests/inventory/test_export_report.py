@@ -2,11 +2,11 @@
 
 import json
 import zipfile
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from distinv import InventoryStore, Period
+from distinv import InvalidRequest, InventoryStore, Period
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.periods import year_warnings
@@ -81,3 +81,25 @@ def test_year_warning_has_the_time_of_the_command(store):
     (warning,) = run_now(year_warnings(backend_of(store), ends, spelling="{}={}", needs_time=False))
     assert f"seq 2000 (booked {NOW.astimezone()})" in warning
     assert warning.endswith("until=2000-12-31")
+
+
+@pytest.mark.parametrize(("dated_by", "rows"), [("booking", 0), ("event", 1)])
+def test_dated_by_chooses_the_day_of_a_late_entry(store, tmp_path, dated_by, rows):
+    earlier = NOW - timedelta(days=3)
+    store.receive({"FLOUR": 1}, occurred_at=earlier)
+    report = store.export(tmp_path / "a.csv", what="report", until=earlier, dated_by=dated_by)
+    assert (report.rows, report.period.dated_by) == (rows, dated_by)
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ({"what": "levels"}, "only a report"),
+        ({"since": 0}, "needs dates or times"),
+        ({"until": 2}, "needs dates or times"),
+        ({"dated_by": "Event"}, "must be booking or event"),
+    ],
+)
+def test_dated_by_is_rejected_where_it_cannot_apply(store, tmp_path, options, problem):
+    with pytest.raises(InvalidRequest, match=problem):
+        store.export(tmp_path / "a.csv", **{"what": "report", "dated_by": "event", **options})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import pytest
 import test_page
@@ -76,3 +77,17 @@ async def test_openapi_offers_a_seq_exactly_where_a_route_takes_one(shop):
             assert ("seq" in parameter["description"]) == takes_seq, url
             assert ("a seq" in await shop.text(f"{url}?{name}=soon")) == takes_seq, url
             assert (await shop.get(f"{url}?{name}=2999-01-01T00:00Z")).status == 200
+
+
+@pytest.mark.parametrize(
+    "path", ["/exports/report?until={}T00:00Z", "/ui/download?table=report&to={}"]
+)
+async def test_report_can_be_dated_by_event(shop, path):
+    now = (await shop.client.receive({"MUG": 1})).at
+    await shop.client.receive({"FLOUR": 1}, occurred_at=now - timedelta(days=6))
+    path = path.format(now.date() - timedelta(days=3))
+    assert "FLOUR" not in await shop.text(path)
+    response = await shop.get(f"{path}&dated_by=event")
+    assert b"FLOUR" in response.body
+    assert json.loads(response.headers["distinv-period"])["dated_by"] == "event"
+    assert (await shop.get(f"{path}&dated_by=other")).status == 400

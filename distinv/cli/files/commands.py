@@ -126,6 +126,13 @@ def _add_report(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--by-location", action="store_true", help="give a report one row per item and location"
     )
+    parser.add_argument(
+        "--dated-by",
+        choices=("booking", "event"),
+        default="booking",
+        help="count a report's movements when they were booked, or when they happened; with "
+        "`event`, --since and --until are dates or times of events",
+    )
 
 
 def _add_orders(parser: argparse.ArgumentParser) -> None:
@@ -412,6 +419,7 @@ async def _export_file(client: InventoryClient, options: argparse.Namespace) -> 
             since=options.since,
             until=options.until,
             by_location=options.by_location,
+            dated_by=options.dated_by,
             separator=_separator_of(options),
         )
     own_terms = {FOR_EXCEL.template: "--for excel"}

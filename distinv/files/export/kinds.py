@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 from attrs import frozen
 
@@ -29,17 +29,19 @@ async def export(
     since: int | datetime | None,
     until: int | datetime | None,
     by_location: bool,
+    dated_by: Literal["booking", "event"],
 ) -> ExportReport:
     """Run an export. See `AsyncInventory.export`."""
+    _check_dated_by(dated_by, what, (since, until))
     if what == "report":
         if at is not None:
             raise InvalidRequest(Message("a report takes 'since' and 'until' instead of 'at'"))
-        report = StockReport(since, until, by_location=by_location)
+        report = StockReport(since, until, by_location=by_location, by_event=dated_by == "event")
         if backend.is_partitioned and report.names_seq:
             raise InvalidRequest(
                 Message("each partition has its own seqs, so 'since' and 'until' must be times")
             )
-        file.period = await period_of(backend, since, until)
+        file.period = await period_of(backend, since, until, dated_by)
         return await backend.export(lambda: _ReportExport(file, report))
     if what not in COLUMNS:
         raise InvalidRequest(
@@ -60,6 +62,26 @@ async def export(
     with closing(ConsistentExport(file, what, at)) as snapshot:
         seq = await snapshot.read(backend)
         return await backend.run_blocking(lambda: snapshot.write(seq))
+
+
+def _check_dated_by(dated_by: str, what: str, ends: Sequence[int | datetime | None]) -> None:
+    if dated_by == "booking":
+        return
+    if dated_by != "event":
+        raise InvalidRequest(
+            Message("'dated_by' must be booking or event, not {value!r:.60}", value=dated_by)
+        )
+    if what != "report":
+        raise InvalidRequest(Message("only a report can be dated by event; set 'what' to report"))
+    for end in ends:
+        if end is not None and not isinstance(end, datetime):
+            raise InvalidRequest(
+                Message(
+                    "a report by event date needs dates or times as 'since' and 'until', not "
+                    "{value!r:.60}; a seq gives only the order of booking",
+                    value=end,
+                )
+            )
 
 
 @frozen

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import datetime
+from typing import Literal
 
 from starlette.responses import Response
 
@@ -15,6 +16,7 @@ from distinv.api.periods import period_of
 from distinv.files.export.report import StockReport
 from distinv.model import Item, Period
 from distinv.web.page.history import chosen_days
+from distinv.web.page.language import FormError
 from distinv.web.page.listing import Row, Table, cooperatively
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -34,7 +36,9 @@ async def _form(visit: Visit) -> Response:
 async def table(visit: Visit) -> Table:
     _ = visit.language
     since, until = chosen_days(visit)
-    report = StockReport(since, until, by_location=visit.query.get("by") == "location")
+    dated_by = _dated_by(visit)
+    by_location = visit.query.get("by") == "location"
+    report = StockReport(since, until, by_location=by_location, by_event=dated_by == "event")
     await report.read(backend_of(visit.client))
     labels = {
         "sku": _("SKU"),
@@ -53,8 +57,18 @@ async def table(visit: Visit) -> Table:
         "unknown_entries": _("Entries with an archived original"),
     }
     headings = [labels[column] for column in report.headings()]
-    period = await period_of(backend_of(visit.client), since, until)
+    period = await period_of(backend_of(visit.client), since, until, dated_by)
     return Table("report", headings, cooperatively(_rows(report)), period)
+
+
+def _dated_by(visit: Visit) -> Literal["booking", "event"]:
+    _ = visit.language
+    match visit.query.get("dated_by", "booking"):
+        case "booking":
+            return "booking"
+        case "event":
+            return "event"
+    raise FormError(_("Choose the day on which a movement counts."))
 
 
 def file_name(period: Period) -> str:
