@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime
 from typing import Literal
 
 from distinv._util.times import format_time
 from distinv._util.zones import local_zone_name, zone_name_of
 from distinv.api.backend import Backend
-from distinv.api.history.reading import read_command
+from distinv.api.history.reading import commands_after
 from distinv.errors import InvalidRequest, PermissionDenied, VersionMismatch
 from distinv.model import Period, datetime_of
 
 _LIKE_A_DATE = re.compile(r"(?P<year>199\d|20\d\d)((0[1-9]|1[0-2])([0-3]\d)?)?")
 """Matches a year, or a month or day without hyphens."""
+_NEARBY_COMMANDS = 8
+"""Both ends of a period of up to this many commands are looked up with one query."""
 
 
 async def period_of(
@@ -26,11 +29,14 @@ async def period_of(
 ) -> Period:
     """Describe the period between two valid ends, and look up the times of those that are seqs."""
     zones = [zone_name_of(end) for end in (since, until) if isinstance(end, datetime)]
+    since_seq = _seq_of(since)
+    until_seq = _seq_of(until)
+    times = await _booking_times(backend, [seq for seq in (since_seq, until_seq) if seq])
     return Period(
-        since=await _time_of(backend, since),
-        until=await _time_of(backend, until),
-        since_seq=_seq_of(since),
-        until_seq=_seq_of(until),
+        since=_time_of(since, times),
+        until=_time_of(until, times),
+        since_seq=since_seq,
+        until_seq=until_seq,
         time_zone=" to ".join(dict.fromkeys(zones)) or local_zone_name(),
         dated_by=dated_by,
     )
@@ -42,21 +48,24 @@ def _seq_of(end: int | datetime | None) -> int | None:
     return int(end)
 
 
-async def _time_of(backend: Backend, end: int | datetime | None) -> datetime | None:
+def _time_of(end: int | datetime | None, times: Mapping[int, datetime]) -> datetime | None:
     if end is None or isinstance(end, datetime):
         return end
-    return await _booking_time(backend, int(end))
+    return times.get(int(end))
 
 
-async def _booking_time(backend: Backend, seq: int) -> datetime | None:
-    """Return the local time of a command, or None if the caller cannot find it in the history."""
-    try:
-        command = await read_command(backend, seq)
-    except (InvalidRequest, PermissionDenied, VersionMismatch):
-        return None  # The caller's own query decides whether the seq is acceptable.
-    if command is None:
-        return None
-    return datetime_of(command.time_us).astimezone()
+async def _booking_times(backend: Backend, seqs: list[int]) -> dict[int, datetime]:
+    """Return the local times of ascending seqs, as far as the caller finds them in the history."""
+    times: dict[int, datetime] = {}
+    for seq in seqs:
+        if seq in times:
+            continue
+        limit = min(seqs[-1] - seq + 1, _NEARBY_COMMANDS)
+        # The caller's own query decides whether the seq is acceptable.
+        with suppress(InvalidRequest, PermissionDenied, VersionMismatch):
+            for command in await commands_after(backend, seq - 1, limit):
+                times[command.seq] = datetime_of(command.time_us).astimezone()
+    return times
 
 
 def describe_period(period: Period) -> str:
@@ -98,7 +107,7 @@ async def year_warnings(
             continue
         booked_at = None
         if backend is not None and arguments.get("read") != "local":  # The lookup needs a leader.
-            booked_at = await _booking_time(backend, seq)
+            booked_at = (await _booking_times(backend, [seq])).get(seq)
         year = found["year"]
         edge = f"{year}-01-01T00:00Z" if name == "since" else f"{year}-12-31T23:59:59.999999Z"
         if not needs_time:

@@ -74,6 +74,14 @@ def test_export_at_a_seq_states_its_moment(store, tmp_path, seq, time):
     assert (period.since, period.until, period.until_seq) == (None, time, seq)
 
 
+@pytest.mark.parametrize("until", [2, 4, 20])
+def test_both_seqs_of_a_period_have_their_times(store, tmp_path, until):
+    for _ in range(20):
+        store.receive({"FLOUR": 1})
+    period = store.export(tmp_path / "a.csv", what="report", since=2, until=until).period
+    assert (period.since, period.until) == (NOW, NOW)
+
+
 def test_year_warning_has_the_time_of_the_command(store):
     while store.receive({"FLOUR": 1}).seq < 2000:
         pass
