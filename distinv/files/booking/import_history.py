@@ -260,9 +260,9 @@ class ImportHistory:
 
     def _add_offsetting(self, batch: PastCommand) -> None:
         """Remember the adjustments that left a level unchanged, which no reversal can name."""
+        if not any(effect.kind == Kind.ADJUST for effect in batch.effects):
+            return
         for effect in batch.effects:
-            if effect.kind != Kind.ADJUST:
-                continue
             for line in effect.lines:
                 level = line.sku, line.location
                 movement = self.run.movements[batch.seq]

@@ -225,7 +225,12 @@ class LevelUndo:
     def remainders(self) -> list[Remainder]:
         """Return the changes that the undo could not make, each with its reason."""
         owed = self._run.owed()
-        reasons = {}
+        reasons: dict[Key, str] = {}
+        for movement in self._run.movements.values():
+            for key in movement.owed():
+                # A count absorbed one row, but the servers reverse only the sum of all rows.
+                if owed[key] and movement.booked.get(key) == 0:
+                    reasons[key] = Message("rows on both sides of a count cancel out")
         for key, obstacle in self._obstacles.items():
             if not owed[key]:
                 continue  # A later plan got past the obstacle.
