@@ -190,6 +190,22 @@ def test_lower_layers_do_not_import_upper_ones(lower: str, upper: str) -> None:
     assert {module for module in importers(*uppers) if under(module, *lowers)} == set()
 
 
+RAW_MODULES = "protocol.history protocol.queries protocol.compatibility apply state database"
+RAW_QUERIES = ("history", "command_at", "past_stock", "latest_counts")
+
+
+@pytest.mark.parametrize("part", ["files", "web"])
+def test_optional_parts_read_history_only_through_the_view(part: str) -> None:
+    builders = [f"query_builders.{name}" for name in RAW_QUERIES]
+    raw = [f"distinv.inventory.{name}" for name in RAW_MODULES.split()]
+    assert set(raw) <= MODULES
+    raw += [f"distinv.api.{builder}" for builder in builders]
+    assert {module for module in importers(*raw) if under(module, f"distinv.{part}")} == set()
+    for path in (PACKAGE / part).rglob("*.py"):
+        text = path.read_text("utf-8")
+        assert [builder for builder in builders if builder in text] == [], path
+
+
 def test_util_imports_only_errors_and_ids() -> None:
     imported = {
         name for path in (PACKAGE / "_util").glob("*.py") for name in modules_in(imports_of(path))

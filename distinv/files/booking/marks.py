@@ -25,11 +25,9 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from distinv.api.history import commands
-from distinv.api.history.commands import PastEffect
+from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.names import Kind
 from distinv.inventory.protocol.commands import Metadata
-from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.inventory.protocol.rules import LIMITS
 
 _SHARE_KEY = "distinv:share:"
@@ -162,14 +160,14 @@ class BatchId(NamedTuple):
     """Whether a note names the import. Rows can replace that note with their own."""
 
 
-def import_undone_by(command: commands.PastCommand) -> str:
+def import_undone_by(command: PastCommand) -> str:
     """Return the id of the import that the command undoes, or "" if no undo has sent it."""
     if not command.key.startswith(_UNDO_KEY) or not command.operations:
         return ""
     return command.operations[0].about.reference.removeprefix(_UNDO_REFERENCE)
 
 
-def batch_of(command: commands.PastCommand) -> BatchId | None:
+def batch_of(command: PastCommand) -> BatchId | None:
     """Return the command's place in an import, or None if no import can have sent it."""
     operations = command.operations
     if not operations:
@@ -191,7 +189,7 @@ def batch_of(command: commands.PastCommand) -> BatchId | None:
     return BatchId(found["import_id"], found["number"], is_marked)
 
 
-def sender_of(command: commands.PastCommand) -> Sender:
+def sender_of(command: PastCommand) -> Sender:
     """Reduce the command to the little that is needed to read its ledger entries."""
     batch = batch_of(command)
     return Sender(
@@ -253,18 +251,3 @@ class Sender:
     def is_undoing(self, about: Metadata) -> bool:
         """Return whether an effect is an undo's own, and not one that the servers have added."""
         return bool(self.undone_import) and about.reference == undo_reference(self.undone_import)
-
-
-class PastCommand(NamedTuple):
-    """A raw row for `export.cancellations`, until that uses `sender_of`."""
-
-    effects: tuple[PastEffect, ...]
-    key: str
-
-    @classmethod
-    def of(cls, row: HistoryRow) -> PastCommand:
-        (command,) = commands.commands_in(History(0, 0, 0, (0, 0), (row,)), row.seq)
-        return cls(command.effects, command.key)
-
-    def sender(self) -> Sender:
-        return sender_of(commands.PastCommand(0, 0, "", self.effects))
