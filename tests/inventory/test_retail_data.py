@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import csv
 import gzip
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -134,3 +136,45 @@ def test_month_of_real_sales_is_partly_rejected_with_low_opening_stock(
         "adjust rejected": 15,
     }
     assert store.digest().value == "55b75ebe3f1213a7"
+
+
+def sales_by_day(path: Path) -> dict[str, list[tuple[str, str, int, str]]]:
+    """Return the rows of each day's export of orders."""
+    with (gzip.open if path.suffix == ".gz" else open)(path, "rt", encoding="utf-8") as file:
+        times = {row["InvoiceNo"]: row["InvoiceDate"] for row in csv.DictReader(file)}
+    days = defaultdict(list)
+    for movement in retail_data.movements(retail_data.read_lines(path)):
+        if movement.kind == "purchase":
+            invoice = movement.options["reference"]
+            at = datetime.fromisoformat(times[invoice]).replace(tzinfo=UTC)
+            rows = [(invoice, *sold, at.isoformat()) for sold in movement.lines.items()]
+            days[str(at.date())] += rows
+    return dict(sorted(days.items()))
+
+
+@pytest.mark.parametrize("is_real", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_report_by_event_has_each_days_sales_of_nightly_imports(tmp_path, is_real) -> None:
+    if is_real and not REAL.exists():
+        pytest.skip("the real data set is not available")
+    path = tmp_path / "orders.csv"
+    retail_data.generate(path, invoice_count=30)
+    days = sales_by_day(REAL if is_real else path)
+    skus = sorted({sku for rows in days.values() for _, sku, _, _ in rows})
+    now = datetime(2010, 11, 30, tzinfo=UTC)
+    with InventoryStore(clock=lambda: int(now.timestamp()) * 10**6) as store:
+        store.execute([calls.put_item(sku) for sku in skus])
+        store.receive(dict.fromkeys(skus, 100_000))
+        for day, rows in days.items():
+            now = datetime.fromisoformat(f"{day}T02:00Z") + timedelta(days=1)
+            with path.open("w", newline="") as file:
+                csv.writer(file).writerows([("reference", "sku", "quantity", "occurred_at"), *rows])
+            assert not store.import_file(path, kind="orders").errors
+        for day, rows in days.items():
+            since = datetime.fromisoformat(f"{day}T00:00Z")
+            until = since + timedelta(days=1, microseconds=-1)
+            store.export(path, what="report", since=since, until=until, dated_by="event")
+            report = csv.DictReader(path.read_text("utf-8").splitlines())
+            expected = Counter()
+            for _, sku, quantity, _ in rows:
+                expected[sku] += quantity
+            assert Counter({row["sku"]: int(row["sold"]) for row in report}) == expected

@@ -90,6 +90,7 @@ class Step(msgspec.Struct, gc=False):
     reverses: int = 0
     stocktake: int = 0
     counted_us: int = 0
+    reverses_counts: bool = False
 
 
 class Outline(msgspec.Struct, gc=False):
@@ -330,6 +331,7 @@ def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
     subject = effect.subject
     if isinstance(subject, (Reversed, PartlyReversed)):
         step.reverses = subject.seq
+        step.reverses_counts = len(effect.recounts) > 1  # An empty array is encoded in one byte.
     elif isinstance(subject, CountRow):
         step.stocktake = subject.id
     elif isinstance(subject, Counted):

@@ -259,7 +259,9 @@ def _cause_for_sale(step: Step, original: Outline) -> str:
 
 
 def _withdraws_sale(step: Step) -> bool:
-    """Return whether a reversal's reason says that the goods were not sold after all."""
+    """Return whether a reversal says that the goods were not sold after all."""
+    if step.reverses_counts:
+        return True  # Such a reversal is a correction, whatever its reason.
     return reasons.meaning_of(step.reason) in (reasons.CORRECTION, reasons.CANCELLED)
 
 

@@ -154,12 +154,12 @@ class EventRecorder:
     def _correct(self, command: PastCommand, movement: Movement) -> None:
         """Undo all that the mistake did at a level, or else as much as the breakdown says."""
         mistake = self._table.parts(movement.effect.reverses, movement.balance.level)
-        booked = [{part.event.cause: part.units} for part in mistake]
-        if not any(causes.combined(movement.breakdown, *booked).values()):
+        breakdown = movement.breakdown
+        if _cancels(breakdown, mistake):
             for part in reversed(mistake):
                 self._change(command, Part(part.event, -part.units, -part.overwrites))
             return
-        for cause, units in movement.breakdown.items():
+        for cause, units in breakdown.items():
             candidates = [part for part in mistake if cause in (part.event.cause, causes.UNKNOWN)]
             if not candidates:  # Protocol 3 did not mark its returns.
                 self._store(self._event(command, movement, cause, units))
@@ -175,6 +175,14 @@ class EventRecorder:
         self._table.correct(command.seq, command.time_us, part)
         if part.event.time_us < self._early.start_us:
             self._early.add(part.event, part.units)
+
+
+def _cancels(breakdown: causes.Breakdown, parts: list[Part]) -> bool:
+    """Return whether a correction is the opposite of all the parts together."""
+    left = causes.combined(breakdown, *[{part.event.cause: part.units} for part in parts])
+    if causes.UNKNOWN in breakdown:
+        return not sum(left.values())
+    return not any(left.values())
 
 
 def _shares(candidates: list[Part], units: int) -> Iterator[Part]:
