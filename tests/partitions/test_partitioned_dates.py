@@ -126,3 +126,22 @@ async def test_report_takes_an_imported_cancellation_off_the_sales(tmp_path: Pat
         await shop.export(tmp_path / "report.csv", what="report")
         rows = (tmp_path / "report.csv").read_text().splitlines()[1:]
         assert rows == [f'"{sku}","","each",0,10,0,0,0,0,0,10' for sku in SKUS]
+
+
+async def test_imported_cancellation_has_the_time_of_its_sale(tmp_path: Path) -> None:
+    path = tmp_path / "orders.csv"
+    sold_at = datetime(2020, 3, 1, tzinfo=UTC)
+    async with stocked() as (shop, _):
+
+        async def rows_after_import(status: str) -> int:
+            lines = "".join(f"O1,{sku},2,{status},{sold_at}\n" for sku in SKUS)
+            path.write_text(f"reference,sku,quantity,status,occurred_at\n{lines}")
+            imported = await shop.import_file(path, kind="orders", statuses={status: status})
+            assert not imported.errors
+            return (await shop.export(path, what="report", until=sold_at, dated_by="event")).rows
+
+        assert await rows_after_import("sold") == len(SKUS)
+        await shop.set_on_hand(A, 10, reason="count", force=True)  # The goods never left.
+        for _ in range(2):
+            assert await rows_after_import("cancel") == 0
+            assert [await shop.available(sku) for sku in (A, B)] == [10, 10]

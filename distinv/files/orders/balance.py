@@ -127,8 +127,17 @@ class Balance:
                 if share := min(wanted, units[sku, sold_at]):
                     units[sku, sold_at] -= share
                     wanted -= share
-                    taken.append(TakeBack(seq, sku, sold_at, share, sold_at, cause))
+                    sold_us = self._time_of_sale(seq, (sku, sold_at))
+                    taken.append(
+                        TakeBack(seq, sku, sold_at, share, sold_at, cause, sold_us=sold_us)
+                    )
         return taken
+
+    def _time_of_sale(self, seq: int, level: Key) -> int | None:
+        for sale in self.sold_by:
+            if sale.seq == seq and level in sale.deltas:
+                return min(sale.time_us, sale.occurred_us or sale.time_us)
+        return None
 
     def take_all(self, units: Counter[Key], cause: Cause) -> list[TakeBack]:
         """Use up reversible units for levels of the file. The goods return to where they left."""

@@ -89,6 +89,9 @@ class OrderCommands:
         reason = "returned" if back.cause in ("return", "returned") else "correction"
         if back.row is None:
             mark = ImportMark(self.import_id, is_amendment=back.cause == "amended")
+            if back.seq is None and reason == "correction":
+                # A reversal has the time of its sale, but a receipt must be told that time.
+                return Metadata(reason, order.reference, mark.note(), back.sold_us)
             return Metadata(reason, order.reference, mark.note())
         about = back.row.about
         note = ImportMark(self.import_id, back.row.day).note(about.note)

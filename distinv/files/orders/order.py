@@ -156,6 +156,8 @@ class TakeBack(NamedTuple):
     cause: Cause
     row: ImportRow | None = None
     """The line of a return."""
+    sold_us: int | None = None
+    """The time at which the sale happened, if `seq` is that of a booked sale."""
 
     @property
     def changes_location(self) -> bool:
