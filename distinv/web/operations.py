@@ -21,6 +21,7 @@ from distinv._util.times import parse_time
 from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
+from distinv.api.corrections import warn_of_doubtful_corrections
 from distinv.api.cursors import decode_cursor
 from distinv.api.ended_reservations import warn_of_ended_receipt
 from distinv.api.json_values import to_json
@@ -173,6 +174,8 @@ class Call:
             await explain_open_orders(backend, command.operations, error)
             raise
         await warn_of_unused_times(backend, command.operations, accepted)
+        if isinstance(value, Receipt) and value.already_counted:
+            await warn_of_doubtful_corrections(backend, command, value)
         if isinstance(value, Receipt) and value.replayed:
             await warn_of_ended_receipt(backend, command.operations, value, None)
         closed = {row.name for row in accepted.locations if not row.sellable}

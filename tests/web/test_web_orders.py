@@ -357,3 +357,10 @@ async def test_doubtful_reversal_has_a_warning_header(call, path, verb):
     assert (await call("PUT", "/levels/MUG", count)).status == 200
     reversal = await call("POST", f"/reverse/{original.json['seq']}", {})
     assert f"did not {verb} 'MUG'" in reversal.headers["distinv-warning"]
+
+
+async def test_doubtful_reversal_in_an_execute_has_a_warning_header(call):
+    delivery = await call("POST", "/receive", mugs(1))
+    await call("PUT", "/levels/MUG", {"on_hand": 5, "force": True, "reason": "count"})
+    undo = await call("POST", "/execute", {"ops": [{"op": "reverse", "seq": delivery.json["seq"]}]})
+    assert undo.headers["distinv-warning"].count("did not remove 'MUG'") == 1

@@ -12,7 +12,7 @@ from distinv.errors import Unavailable
 def history_changed() -> Unavailable:
     """Return the error for commands that were archived, or lost in a restore, during a read."""
     return Unavailable(
-        Message("the history was archived or restored while it was being read; try again")
+        Message("the history was archived or restored meanwhile; run the import or export again")
     )
 
 

@@ -15,7 +15,7 @@ import msgspec
 from attrs import frozen
 
 from distinv._util.messages import Message, term, text_of
-from distinv._util.times import UnclearTime, parse_time
+from distinv._util.times import UnclearTime, UnknownZone, parse_time
 from distinv.api import calls
 from distinv.api.arguments import time_us_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
@@ -175,7 +175,7 @@ def _time(row: Row, column: str) -> datetime:
     # A date alone does not say whether the movement came before that day's stocktake.
     try:
         return parse_time(text).astimezone(UTC)
-    except UnclearTime as error:
+    except (UnclearTime, UnknownZone) as error:
         raise InvalidRequest(
             Message("{column}: {cause}", column=term(column), cause=text_of(error))
         ) from None

@@ -8,7 +8,7 @@ from functools import cache
 
 from starlette.responses import Response
 
-from distinv._util.times import DAY_END, DAY_START, parse_time
+from distinv._util.times import DAY_END, DAY_START, UnknownZone, parse_time
 from distinv.model import Cursor, Page
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen, sku_filter
@@ -82,5 +82,7 @@ def _moment(visit: Visit, name: str, of_day: time) -> datetime | None:
     _, text = visit.language, visit.query.get(name, "").strip()
     try:
         return parse_time(text, of_day) if text else None
+    except UnknownZone as error:
+        raise FormError(visit.explain(error)) from None
     except ValueError:
         raise FormError(_("Enter a date such as 2026-12-31.")) from None
