@@ -132,7 +132,7 @@ def test_undo_import_of_a_sale_and_its_return_leaves_the_counted_stock(shop, hou
 @pytest.mark.parametrize(("hour", "left"), [(9, []), (11, [3])])
 def test_undo_import_reports_opposite_rows_that_a_count_separates(shop, hour, left):
     shop.count(30, occurred_at=at(10))
-    rows = f"X,A,3,{at(9).isoformat()}", f"Y,A,-3,{at(hour).isoformat()}"
+    rows = f"X,A,3,{at(9).isoformat()}", f"Y,A,-3,{at(hour).isoformat()}", "Z,B,1,"
     report = undo(shop, shop.load("adjust", f"{PLAIN},occurred_at", *rows))
     assert [remainder.quantity for remainder in report.remaining] == left
     assert sum(books(shop, reference="X").values()) == 0

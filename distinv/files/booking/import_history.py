@@ -423,7 +423,7 @@ def _update_done(movement: Movement, reversal: PastEffect) -> None:
     """Take over the totals that the history states. They fall when a reversal is reversed."""
     totals = reversal.reversed_so_far
     if totals is None:
-        totals = dict.fromkeys(movement.moved, LIMITS.level_max)
+        totals = {level: LIMITS.level_max for level, units in movement.booked.items() if units}
     movement.done = totals
 
 
