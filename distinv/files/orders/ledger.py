@@ -23,6 +23,7 @@ from distinv.api.history.entries import ledger_as_booked
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.api.history.reading import (
+    latest_seq,
     read_command,
 )
 from distinv.files.booking.marks import (
@@ -87,6 +88,8 @@ class OrderLedger:
         self._senders = Senders(backend)
         self._imports: set[str] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
+        self._undos_read_to: dict[str, int] = {}
+        """The seq up to which the undo of each import has been read."""
         self._cancellations: dict[str, set[str]] = {}
         """The imports that have recorded an unsold order as cancelled, by reference."""
         self._forms: list[_NumberForm] = []
@@ -193,7 +196,15 @@ class OrderLedger:
             import_id = self._imports.pop()
             if import_id and (import_id in undone or await self._senders.has_undo(import_id)):
                 undone.add(import_id)
-                await self._read_reversals(reference=undo_reference(import_id))
+                await self._read_undo(import_id)
+
+    async def _read_undo(self, import_id: str) -> None:
+        """Read what an undo has booked since the last call. Each refreshed order asks again."""
+        after = self._undos_read_to.get(import_id)
+        last_seq = await latest_seq(self._backend)
+        since = None if after is None else after + 1
+        await self._read_reversals(reference=undo_reference(import_id), since=since)
+        self._undos_read_to[import_id] = last_seq
 
     async def _read_reversals(self, **filters: Any) -> None:
         """Read the reversals among some ledger entries from the history, to learn their targets."""
