@@ -194,7 +194,7 @@ def ledger_entry_of(row: queries.LedgerRow, facts: queries.EntryFacts | None = N
         row.on_hand_after,
         row.kind,
         row.reason,
-        row.reference or facts.reference or None,
+        facts.reference or row.reference or None,
         row.actor,
         row.note or None,
         None if occurred is None else datetime_of(occurred),

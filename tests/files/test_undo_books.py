@@ -32,6 +32,10 @@ def books(shop, **filters):
     return {key: units for key, units in sums.items() if units}
 
 
+def books_by_reference(shop, references):
+    return [books(shop, reference=reference) for reference in references]
+
+
 def undo(shop, imported):
     """Undo an import, and check that a dry run predicts the result."""
     assert imported.errors == ()
@@ -72,11 +76,13 @@ def test_undo_import_of_changed_orders_restores_every_cause(shop, seed):
     random = Random(seed)
     shop.load("orders", *random_orders(random))
     before = books(shop)
+    orders_before = books_by_reference(shop, "1234")
     rows = random_orders(random)
     imported = shop.load("orders", *rows, changed_orders="update")
     once = books(shop)
     assert undo(shop, imported).remaining == ()
     assert books(shop) == before
+    assert books_by_reference(shop, "1234") == orders_before
     shop.load("orders", *rows, changed_orders="update")
     assert books(shop) == once
 
@@ -155,3 +161,49 @@ def test_undo_import_of_returns_keeps_the_stock_right_under_protocol_3(tmp_path,
             assert shop.stock("AB") == [27, 30]
             assert undo(shop, imported).remaining == ()
             assert shop.stock("AB") == [30, 30]
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust", "set"])
+@pytest.mark.parametrize("seed", sweep(range(30), default=3))
+def test_undo_import_restores_every_reference(shop, kind, seed):
+    random = Random(seed)
+    shop.count(30, occurred_at=at(10))
+    before = books(shop)
+    if kind == "set":
+        rows = ["reference,sku,on_hand"]
+        rows += [f"{random.choice('XYZ')},{sku},{random.randint(27, 33)}" for sku in "ABCD"]
+    else:
+        rows = [f"{PLAIN},occurred_at"]
+        quantities = [1, 2, 3] if kind == "receive" else [-2, -1, 1, 2]
+        for _ in range(8):
+            time = at(random.choice([9, 11]) if seed % 2 else 11).isoformat()
+            reference = random.choice("UVWXYZ")
+            rows.append(f"{reference},{random.choice('AB')},{random.choice(quantities)},{time}")
+    imported = shop.load(kind, *rows)
+    for remainder in undo(shop, imported).remaining:
+        assert "both sides of a count" in remainder.reason
+        assert shop.stock(remainder.sku) == [30 - remainder.quantity]
+        return
+    assert books(shop) == before
+    for sku in "ABCD":
+        for reference in "UVWXYZ":
+            assert sum(books(shop, sku=sku, reference=reference).values()) == 0
+
+
+def test_undo_import_in_parts_and_its_reversal_count_for_the_references(shop):
+    def deltas(reference):
+        entries = shop.ledger(reference=reference)
+        assert {entry.reference for entry in entries} == {reference}
+        return [entry.delta for entry in entries]
+
+    imported = shop.load("receive", PLAIN, "X,A,4", "Y,A,5", "Z,A,1")
+    shop.ship({"A": 34})
+    undo(shop, imported)
+    shop.receive({"A": 10})
+    undo(shop, imported)
+    assert list(map(deltas, "XYZ")) == [[4, -4], [5, -2, -3], [1, -1]]
+    own = f"undo import {imported.import_id}"
+    assert deltas(own) == [-6, -4]
+    assert [entry.delta for entry in shop.iter_ledger() if entry.reference == own] == [-6, -4]
+    shop.reverse(shop.seq)
+    assert list(map(deltas, "XYZ")) == [[4, -4], [5, -2, -3, 3], [1, -1, 1]]

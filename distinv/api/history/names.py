@@ -7,10 +7,19 @@ from distinv.inventory.protocol.history import (
     KIND_NAMES,
     RETURNED,
     SALE_KINDS,
+    UNDO_REFERENCE,
 )
 from distinv.inventory.protocol.kinds import Kind
 
-__all__ = ["CORRECTION", "COUNT", "ENTRY_KINDS", "RETURNED", "SALE_ENTRY_KINDS", "Kind"]
+__all__ = [
+    "CORRECTION",
+    "COUNT",
+    "ENTRY_KINDS",
+    "RETURNED",
+    "SALE_ENTRY_KINDS",
+    "UNDO_REFERENCE",
+    "Kind",
+]
 
 ENTRY_KINDS = tuple(KIND_NAMES[kind] for kind in DEFAULT_REASONS)
 """All values of `LedgerEntry.kind`."""

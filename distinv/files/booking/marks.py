@@ -26,7 +26,7 @@ from typing import NamedTuple
 from attrs import frozen
 
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.history.names import Kind
+from distinv.api.history.names import UNDO_REFERENCE, Kind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.rules import LIMITS
 
@@ -37,7 +37,6 @@ ORDER_KEY = "import-order/"
 SPLIT = "split"
 """The reason of the no-op which uses a batch's key to record that it is sent in parts."""
 _UNDO_KEY = "undo-import/"
-_UNDO_REFERENCE = "undo import "
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
 _UNKEYED_NOTE = re.compile(r"import (?P<import_id>[0-9a-f]{16})")
 _NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
@@ -63,7 +62,7 @@ _IMPORTED = frozenset(
 
 def undo_reference(import_id: str) -> str:
     """Return the reference of an undo's commands, by which a later import finds them."""
-    return _UNDO_REFERENCE + import_id
+    return UNDO_REFERENCE + import_id
 
 
 def undone_key(import_id: str) -> str:
@@ -164,7 +163,7 @@ def import_undone_by(command: PastCommand) -> str:
     """Return the id of the import that the command undoes, or "" if no undo has sent it."""
     if not command.key.startswith(_UNDO_KEY) or not command.operations:
         return ""
-    return command.operations[0].about.reference.removeprefix(_UNDO_REFERENCE)
+    return command.operations[0].about.reference.removeprefix(UNDO_REFERENCE)
 
 
 def batch_of(command: PastCommand) -> BatchId | None:

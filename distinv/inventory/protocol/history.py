@@ -45,6 +45,8 @@ KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
 DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 } | {Kind.ALREADY_COUNTED.value: "count"}
+UNDO_REFERENCE = "undo import "
+"""The start of the reference under which an import is undone. The import's id follows."""
 LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
 SALE_KINDS = tuple(kind for kind, each in MOVEMENTS.items() if each.role is Role.SALE)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)

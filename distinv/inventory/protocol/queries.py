@@ -647,7 +647,7 @@ class EntryFacts(ArrayStruct, frozen=True):
     reverses: int = 0
     breakdown: dict[str, int] | None = None
     reference: str = ""
-    """The reference that an entry without one inherits from the entry that it undoes."""
+    """The reference that the entry inherits from the entry that it undoes. It replaces its own."""
     counted_us: int = 0
     cause: str = ""
     """The cause of the whole delta. It replaces `breakdown` in facts that entries share."""

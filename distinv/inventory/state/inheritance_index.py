@@ -20,6 +20,7 @@ from distinv.inventory.protocol.history import Kind
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, Row
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, may_inherit_reference
 from distinv.inventory.state.ledger_reversals import Tracer
+from distinv.inventory.state.ledger_undos import is_undo
 from distinv.inventory.state.tables import Tables
 
 STEP_COST = 8_000
@@ -93,7 +94,10 @@ class InheritanceIndex:
             return 0
         outline = self._outlines.focus_on_row(seq, body)
         references = self._candidates(outline)
-        if len(references) > _CANDIDATES_PER_ENTRY * outline.entries:
+        # An entry of an import's undo can count for any number of references.
+        own_references = [step.reference for step in outline.steps]
+        concerns_undo = any(map(is_undo, [*own_references, *references]))
+        if not concerns_undo and len(references) > _CANDIDATES_PER_ENTRY * outline.entries:
             references = self._inherited(seq)  # For example, one return from a batch of orders.
         if references:
             self._ledger.inheritance.put(seq, references)

@@ -22,6 +22,7 @@ from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
 from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
+from distinv.inventory.state.ledger_undos import is_undo
 from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import SkippedRange
 from distinv.inventory.state.tables import Tables
@@ -137,7 +138,10 @@ class _Page:
                 continue
             facts = None
             if row.kind in KINDS_WITH_FACTS and self._source is not None:
-                facts = self._source.of(row, line)
+                if not query.reference or query.reference == row.reference:
+                    facts = self._source.of(row, line)
+                elif inherited := self._source.under(query.reference, row, line):
+                    row, facts = inherited
             reference = row.reference
             if facts is not None and facts.reference:
                 reference = facts.reference
@@ -156,12 +160,16 @@ class _Page:
         self.next = (seq, 0 if self._query.newest_first else _LAST_LINE)
 
     def _may_match(self, row: LedgerRow) -> bool:
-        """Apply the filters, except to a missing reference, which the entry may yet inherit."""
+        """Apply the filters, except to the reference of an entry that may yet inherit another."""
         query = self._query
         return (
             (query.sku is None or row.sku == query.sku)
             and (query.location is None or row.location == query.location)
-            and (query.reference is None or row.reference in ("", query.reference))
+            and (
+                query.reference is None
+                or row.reference in ("", query.reference)
+                or is_undo(row.reference)
+            )
         )
 
     def _is_after(self, position: tuple[int, int]) -> bool:

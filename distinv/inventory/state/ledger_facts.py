@@ -36,6 +36,7 @@ from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, has_kind
 from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.ledger_reversals import Tracer, cause_of_undoing
+from distinv.inventory.state.ledger_undos import is_undo, share_of
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])
@@ -79,6 +80,19 @@ class LedgerFacts:
         # Spell out shared facts, so that a page's bytes do not depend on what is cached.
         breakdown = {facts.cause: row.delta} if row.delta else {}
         return EntryFacts(facts.reverses, breakdown, facts.reference)
+
+    def under(
+        self, reference: str, row: LedgerRow, number: int
+    ) -> tuple[LedgerRow, EntryFacts | None] | None:
+        """Return an entry with another reference or none, as far as it counts for `reference`."""
+        shown = row.reference
+        if not shown and (facts := self.of(row, number)):
+            shown = facts.reference
+            if shown == reference:
+                return row, facts
+        if is_undo(shown):
+            return share_of(self._outlines, row, number, reference)
+        return None
 
     def _derive(self, row: LedgerRow, number: int) -> EntryFacts | None:
         if row.kind not in KINDS_WITH_FACTS:
