@@ -10,9 +10,12 @@ import pytest
 from history_kit import overwrite, receive, reverse, sell
 from test_ledger_facts import booked, ledger, stocked, total, watched
 
-from distinv import InvalidLocation, calls, to_json
+from distinv import InvalidLocation, InventoryStore, calls, to_json
+from distinv.api.history.entries import ledger_as_booked
 from distinv.inventory.protocol import reasons
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.state import ledger_outlines
+from distinv.runtime.maintenance.ledger_archive import read_ledger
 
 SHIPPED = {
     "Damaged": "adjusted",
@@ -58,6 +61,80 @@ def test_movement_and_its_undos_have_the_cause_of_its_reason(protocol, call, cau
     for entry in ledger(history, since=first):
         assert entry.breakdown == {cause: entry.delta}
     check_listings_agree(history)
+
+
+def test_entry_without_facts_has_the_cause_of_release_0_5():
+    history = stocked(5)
+    seq = history.run(*[call for call, _ in MOVEMENTS[:-1]])  # The last would change nothing.
+    by_kind = {"ship": "sold", "receive": "received"}
+    for entry in history.read(ledger_as_booked(since=seq)):
+        cause = "adjusted" if entry.reason == "shrinkage" else by_kind.get(entry.kind, "adjusted")
+        assert entry.breakdown == {cause: entry.delta}
+
+
+def test_ordinary_movements_are_read_without_an_outline(monkeypatch):
+    history = stocked(6)
+    history.run(sell(1), sell(1, reason="sold"), receive(1, reason="returned"))
+    monkeypatch.delattr(ledger_outlines, "_outline")
+    check_listings_agree(history)
+
+
+def test_read_ledger_of_a_file_has_the_causes_of_reasons(tmp_path):
+    with InventoryStore(tmp_path / "shop.db") as store:
+        store.execute([calls.put_item("MUG"), receive(9), sell(4, reason="Damaged")])
+    assert total(read_ledger(tmp_path / "shop.db", 10)) == {"received": 9, "adjusted": -4}
+
+
+def test_adjust_with_returns_in_both_directions():
+    history = stocked(6)
+    history.run(calls.put_item("CUP"))
+    both = calls.adjust({"MUG": -5, "CUP": 3}, reason="returned", reference="R")
+    seq, breakdown = booked(history, both)
+    assert breakdown == {"received": -5, "returned": 3}
+    assert total(ledger(history, reference="R")) == breakdown
+    assert booked(history, reverse(seq))[1] == {"received": 5, "returned": -3}
+    assert to_json(watched(history)) == to_json(ledger(history))
+
+
+@pytest.mark.parametrize("protocol", [4, 6])
+@pytest.mark.parametrize("reason", ["returned", "Returned", "correction", "cancelled"])
+@pytest.mark.parametrize("is_reversal", [True, False])
+def test_shipment_in_an_exchange_or_rebooking_is_a_sale(protocol, reason, is_reversal):
+    history = stocked(protocol)
+    sale = history.run(sell(2))
+    back = reverse(sale, 1, reason=reason) if is_reversal else receive(1, reason=reason)
+    exchange = history.run(back, sell(3, reason=reason))
+    assert ledger(history)[-1].breakdown == {"sold": -3}
+    seq, breakdown = booked(history, reverse(exchange, 1, reason="returned"))
+    assert breakdown == {"returned": 1}
+    history.run(reverse(seq))
+    history.run(reverse(exchange, reason="correction"))
+    assert total(ledger(history, since=exchange)) == {}
+    check_listings_agree(history)
+
+
+@pytest.mark.parametrize(
+    ("other", "cause"),
+    [
+        (calls.adjust("MUG", 1, reason="returned"), "sold"),
+        (calls.adjust("MUG", -1, reason="returned"), "received"),
+        (receive(1), "received"),
+        (receive(1, reason="correction"), "received"),
+    ],
+)
+def test_only_goods_that_come_back_with_the_same_reason_make_an_exchange(other, cause):
+    history = stocked(6)
+    seq = history.run(sell(3, reason="returned"), other)
+    assert ledger(history, since=seq)[0].breakdown == {cause: -3}
+
+
+def test_lowering_a_shipped_write_off_after_a_count_moves_goods_unless_it_is_a_correction():
+    history = stocked(6)
+    seq = history.run(sell(9, reason="damaged"))
+    history.run(overwrite(990, reason="count"))
+    assert booked(history, reverse(seq, 4))[1] == {"adjusted": 4}
+    _, corrected = booked(history, reverse(seq, 2, reason="correction"))
+    assert corrected == {"adjusted": 2, "counted": -2}
 
 
 def test_fulfill_has_the_causes_of_ship():

@@ -147,6 +147,8 @@ class OrderImport(Import):
             repetitions.settle_repeated_lines()
         if order.of("returned", "cancelled"):
             repetitions.settle_undoing_lines()
+        if not order.is_plain_sale:
+            order.drop_reasons_of_returns()
         order.occurred_us = earliest_time(order.of(*ORDERED)) or earliest_time(order.of("return"))
         return order
 

@@ -8,12 +8,14 @@ from collections.abc import Iterable, Sequence, Set
 from typing import Literal, NamedTuple, TypeAlias
 
 from attrs import Factory, define
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.files.checking.preview import Key
 from distinv.files.orders.quantities import by_sku, units_of
 from distinv.files.orders.verdicts import Role, Status
 from distinv.files.reading.import_rows import ImportRow
+from distinv.inventory.protocol import causes
 from distinv.model import Question
 
 ORDERED: tuple[Role, ...] = ("sold", "cancelled", "returned", "skip")
@@ -75,6 +77,14 @@ class Order:
             self.rows[role] = [row for row in rows if row not in dropped]
             if not self.rows[role]:
                 del self.rows[role]
+
+    def drop_reasons_of_returns(self) -> None:
+        """Keep a reason for goods that came back, such as `damaged`, from writing off the sale."""
+        reasons = {row.about.reason for row in self.of("cancelled", "returned", "return")}
+        for index, row in enumerate(self.of("sold")):
+            reason = row.about.reason
+            if reason in reasons and causes.evident_cause("ship", reason) != causes.SOLD:
+                self.rows["sold"][index] = replace(row, about=replace(row.about, reason=""))
 
     @property
     def roles(self) -> set[Role | None]:

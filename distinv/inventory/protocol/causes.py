@@ -1,4 +1,8 @@
-"""The causes into which `LedgerEntry.breakdown` divides a change of stock."""
+"""The causes into which `LedgerEntry.breakdown` divides a change of stock.
+
+The server alone decides, so that a movement and its reversal follow the same rules. All clients
+assume the `evident_cause`, and the server sends `EntryFacts` wherever the cause differs.
+"""
 
 from __future__ import annotations
 
@@ -43,34 +47,51 @@ _BY_MEANING = dict.fromkeys(_SHIPPING_KINDS, _OF_SHIPMENT) | {
         reasons.RETURNED: RETURNED,
         reasons.TRANSFER: TRANSFERRED,
     },
-    "adjust": {reasons.RETURNED: UNKNOWN},
+    "adjust": {reasons.RETURNED: RETURNED},
     "set_on_hand": {reasons.COUNT: COUNTED},
 }
 """For each kind, the meanings of a reason that override `_BY_KIND`."""
+_EVIDENT_LOSSES = frozenset(["damaged", "expired", "shrinkage", "own use"])
 
 
-@lru_cache(maxsize=256)  # This runs for every entry that is read.
-def cause_of(kind: str, reason: str) -> str:
-    """Return the cause of a movement, or `UNKNOWN` if its kind and reason are not enough.
+def cause_of(kind: str, reason: str, *, is_decrease: bool = False) -> str:
+    """Return the cause of a movement. A reversal's is unknown without the reversed command.
 
-    A reversal needs the reversed command. An `adjust` with the reason "returned" needs the sign of
-    each line, which `evident_breakdown` has.
+    The rest of its command can still make a shipment a sale; see `ledger_outlines`.
     """
     usual = _BY_KIND.get(kind, ADJUSTED)
-    return _BY_MEANING.get(kind, {}).get(reasons.meaning_of(reason), usual)
+    cause = _BY_MEANING.get(kind, {}).get(reasons.meaning_of(reason), usual)
+    if cause == RETURNED and is_decrease:
+        return RECEIVED  # The goods went back to their supplier.
+    return cause
+
+
+def evident_cause(kind: str, reason: str) -> str:
+    """Return the cause of an entry without facts. This must stay as in released clients."""
+    if kind == "receive" and reason == reasons.RETURNED:
+        return RETURNED
+    if kind == "set_on_hand" and reason == reasons.COUNT:
+        return COUNTED
+    cause = _BY_KIND.get(kind, ADJUSTED)
+    if cause == SOLD and reason in _EVIDENT_LOSSES:
+        return ADJUSTED
+    return cause
 
 
 def evident_breakdown(kind: str, reason: str, delta: int) -> Breakdown:
-    """Return the breakdown of an entry, as far as the entry itself shows it."""
-    cause = cause_of(kind, reason)
-    if cause == UNKNOWN and reasons.meaning_of(reason) == reasons.RETURNED:
-        if delta > 0:
-            cause = RETURNED
-        elif kind == "adjust":
-            cause = RECEIVED
-    if delta or cause == UNKNOWN:
-        return {cause: delta}
-    return {}
+    """Return the breakdown of an entry without facts."""
+    cause = evident_cause(kind, reason)
+    if cause != UNKNOWN:
+        return {cause: delta} if delta else {}
+    if reason == reasons.RETURNED and delta > 0:
+        return {RETURNED: delta}
+    return {UNKNOWN: delta}
+
+
+@lru_cache(maxsize=256)  # This runs for every entry that is read.
+def may_override_evident(kind: str, reason: str) -> bool:
+    """Return whether a reason can give a movement another cause than its `evident_cause`."""
+    return cause_of(kind, reason) != evident_cause(kind, reason)
 
 
 def combined(*parts: Breakdown) -> Breakdown:

@@ -47,6 +47,8 @@ DEFAULT_REASONS: dict[int, str] = {
 } | {Kind.ALREADY_COUNTED.value: "count"}
 UNDO_REFERENCE = "undo import "
 """The start of the reference under which an import is undone. The import's id follows."""
+ORDER_KEY = "import-order/"
+"""The start of the idempotency key of each command of an `orders` import."""
 LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
 SALE_KINDS = tuple(kind for kind, each in MOVEMENTS.items() if each.role is Role.SALE)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)

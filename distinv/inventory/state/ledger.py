@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
+from distinv.inventory.protocol.causes import may_override_evident
 from distinv.inventory.protocol.history import Record, ledger_rows
 from distinv.inventory.protocol.queries import (
     EntryFacts,
@@ -142,6 +143,8 @@ class _Page:
                     facts = self._source.of(row, line)
                 elif inherited := self._source.under(query.reference, row, line):
                     row, facts = inherited
+            elif may_override_evident(row.kind, row.reason) and self._source is not None:
+                facts = self._source.of(row, line)
             reference = row.reference
             if facts is not None and facts.reference:
                 reference = facts.reference

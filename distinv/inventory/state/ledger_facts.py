@@ -1,7 +1,8 @@
 """The facts about ledger entries that their own rows do not show.
 
 They are derived when the ledger is read. The stored rows therefore stay as released clients expect
-them, and the history of earlier releases has the facts too. Only reversals and counts need any.
+them, and the history of earlier releases has the facts too. Only reversals and counts need any,
+and the movements whose cause differs from `causes.evident_cause`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from distinv.inventory.protocol.queries import (
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.inheritance_index import InheritanceIndex
 from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, has_kind
+from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, may_need_facts
 from distinv.inventory.state.ledger_references import ReferenceSearch
 from distinv.inventory.state.ledger_reversals import Tracer, cause_of_undoing
 from distinv.inventory.state.ledger_undos import is_undo, share_of
@@ -95,6 +96,8 @@ class LedgerFacts:
         return None
 
     def _derive(self, row: LedgerRow, number: int) -> EntryFacts | None:
+        if causes.may_override_evident(row.kind, row.reason):
+            return self._of_reason(row, number)
         if row.kind not in KINDS_WITH_FACTS:
             return None
         if row.kind == "set_on_hand" and (row.reason != COUNT or row.occurred_at_us is None):
@@ -117,8 +120,19 @@ class LedgerFacts:
             return EntryFacts(counted_us=self._outlines.counted_us(step.stocktake, row.sku))
         return EntryFacts(counted_us=step.counted_us)
 
+    def _of_reason(self, row: LedgerRow, number: int) -> EntryFacts | None:
+        self._outlines.focus_on(row.seq)
+        outline = self._outlines.get(row.seq)
+        if outline is None:
+            return None
+        step = outline.step_of(number)
+        cause = step.cause_of_line(row.delta)
+        if cause == step.evident_cause:
+            return None
+        return EntryFacts(breakdown=causes.combined({cause: row.delta}))
+
     def _of_already_counted(self, outline: Outline, level: LevelKey) -> EntryFacts | None:
-        if outline.cause != causes.UNKNOWN:
+        if outline.cause is not None:
             return None  # The command reverses nothing.
         reference = Tracer(self._outlines, level).reference_of_already_counted(outline.seq)
         return EntryFacts(reference=reference)
@@ -130,7 +144,7 @@ class LedgerFacts:
         entries = 0
         for index, row in enumerate(history.rows):
             room_bytes -= _ROW_BYTES + len(row.body)
-            facts = self._of_command(row) if has_kind(row.body, _KINDS) else None
+            facts = self._of_command(row) if may_need_facts(row.body, _KINDS) else None
             if facts is not None:
                 room_bytes -= len(msgspec.msgpack.encode(facts))
                 entries += len(facts.entries)
@@ -175,6 +189,8 @@ class LedgerFacts:
         (step,) = outline.steps
         if step.reverses:
             return self._of_plain_undo(step, row)
+        if step.cause is not None and step.cause != step.evident_cause:
+            return EntryFacts(cause=step.cause)
         if step.stocktake:
             times = self._outlines.count_times(step.stocktake)
             if isinstance(times, int):
@@ -185,7 +201,7 @@ class LedgerFacts:
         original = self._outlines.get(step.reverses)
         if original is None or original.reference is None:
             return None
-        if original.cause == causes.UNKNOWN:
+        if original.cause is None:
             return None
         if original.only_ships:
             lines = decode_effects(row.seq, row.body)[step.index].lines

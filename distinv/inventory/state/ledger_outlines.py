@@ -13,14 +13,17 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
-from distinv.inventory.protocol.causes import SOLD, UNKNOWN, cause_of
+from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
+    ORDER_KEY,
     SALE_KINDS,
     Counted,
+    KeyUse,
     Kind,
+    LineEffect,
     PartlyReversed,
     Record,
     Reversed,
@@ -46,6 +49,7 @@ _ROW_BYTES = 200
 _ARRAY_OF_ONE = 0x91
 """First byte of a row with one effect. The effect's array header and its kind follow."""
 _REVERSE = Kind.REVERSE.value
+_TAKING_BACK = (reasons.RETURNED, reasons.CORRECTION, reasons.CANCELLED)
 
 
 class _Effect(msgspec.Struct, array_like=True, gc=False):
@@ -69,8 +73,18 @@ class _EffectAbout(_EffectStart, gc=False):
     about: Metadata
 
 
+class _Reason(msgspec.Struct, array_like=True, gc=False):
+    reason: str = ""
+
+
+class _EffectReason(_EffectStart, gc=False):
+    about: _Reason
+
+
+_decode_reasons = msgspec.msgpack.Decoder(list[_EffectReason]).decode
 _decode_abouts = msgspec.msgpack.Decoder(list[_EffectAbout]).decode
 _decode_effects = msgspec.msgpack.Decoder(list[_Effect]).decode
+_decode_line = msgspec.msgpack.Decoder(LineEffect).decode
 _decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
 _FIRST_ENTRY = attrgetter("first_entry")
 
@@ -87,17 +101,28 @@ class Step(msgspec.Struct, gc=False):
     reason: str
     reference: str
     is_marked_return: bool
+    cause: str | None
+    """The cause of all lines. None for a reversal, and if the lines have several causes."""
     reverses: int = 0
     stocktake: int = 0
     counted_us: int = 0
     reverses_counts: bool = False
 
+    def cause_of_line(self, delta: int) -> str:
+        if self.cause is not None:
+            return self.cause
+        return causes.cause_of(KIND_NAMES[self.kind], self.reason, is_decrease=delta < 0)
+
+    @property
+    def evident_cause(self) -> str:
+        return causes.evident_cause(KIND_NAMES[self.kind], self.reason)
+
 
 class Outline(msgspec.Struct, gc=False):
     seq: int
     steps: list[Step]
-    cause: str
-    """The cause that all operations share. `UNKNOWN` if they differ, or if only some ship."""
+    cause: str | None
+    """The `Step.cause` that all operations share. None if they differ, or if only some ship."""
     reference: str | None
     """The reference that all operations share, or None."""
     has_already_counted: bool
@@ -152,7 +177,7 @@ class CommandLines:
                 self.deltas.setdefault((line.sku, line.location), []).append((step, line.delta))
                 if step.kind in SALE_KINDS:
                     self.sale_references.setdefault(line.sku, set()).add(step.reference)
-            if step.kind in SALE_KINDS and cause_of(KIND_NAMES[step.kind], step.reason) != SOLD:
+            if step.kind in SALE_KINDS and step.cause != causes.SOLD:
                 self.unsold_skus.update([line.sku for line in effect.lines])
             if step.reverses:
                 self._add_totals(step, effect.subject, tables)
@@ -282,6 +307,21 @@ def has_kind(body: bytes, kinds: frozenset[int]) -> bool:
     return not kinds.isdisjoint([start.kind for start in starts])
 
 
+def may_need_facts(body: bytes, kinds: frozenset[int]) -> bool:
+    """Like `has_kind`, but also true if a reason may override an effect's evident cause."""
+    try:
+        effects = _decode_reasons(body)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return has_kind(body, kinds)
+    for effect in effects:
+        if effect.kind in kinds:
+            return True
+        reason = effect.about.reason
+        if reason and causes.may_override_evident(KIND_NAMES.get(effect.kind, ""), reason):
+            return True
+    return False
+
+
 def may_inherit_reference(body: bytes) -> bool:
     """Return whether a row has a reversal, and an effect without a reference."""
     try:
@@ -297,37 +337,88 @@ def may_inherit_reference(body: bytes) -> bool:
 
 
 def _outline(seq: int, body: bytes) -> Outline:
+    outline = Outline(seq, [], cause=None, reference=None, has_already_counted=False)
     try:
         effects = _decode_effects(body)
+        for index, effect in enumerate(effects):
+            if effect.kind in DEFAULT_REASONS:
+                outline.steps.append(_step(seq, index, outline.entries, effect))
+                outline.entries += len(effect.lines)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error
-    outline = Outline(seq, [], UNKNOWN, reference=None, has_already_counted=False)
-    causes = set()
+    _keep_sales(outline.steps, effects)
+    step_causes = set()
     ships = set()
     references = set()
-    for index, effect in enumerate(effects):
-        if effect.kind not in DEFAULT_REASONS:
-            continue
-        outline.steps.append(_step(seq, index, outline.entries, effect))
-        outline.entries += len(effect.lines)
-        if effect.kind == Kind.ALREADY_COUNTED:
+    for step in outline.steps:
+        if step.kind == Kind.ALREADY_COUNTED:
             outline.has_already_counted = True
         else:
-            causes.add(cause_of(KIND_NAMES[effect.kind], effect.about.reason))
-            ships.add(effect.kind in SALE_KINDS)
-            references.add(effect.about.reference)
+            step_causes.add(step.cause)
+            ships.add(step.kind in SALE_KINDS)
+            references.add(step.reference)
     outline.only_ships = ships == {True}
-    if len(causes) == 1 and len(ships) == 1:
-        outline.cause = causes.pop()
+    if len(step_causes) == 1 and len(ships) == 1:
+        outline.cause = step_causes.pop()
     if len(references) == 1:
         outline.reference = references.pop()
     return outline
 
 
+def _keep_sales(steps: list[Step], effects: list[_Effect]) -> None:
+    """Give a shipment its evident cause if its reason is about goods that came back.
+
+    An exchange or a rebooking often has one reason for the whole command. Likewise, a row of an
+    orders file has one reason for both its sale and its return.
+    """
+    shipments = [step for step in steps if step.kind in SALE_KINDS and step.cause != causes.SOLD]
+    if not shipments:
+        return
+    is_imported = _is_imported_order(effects)
+    taken_back = {reasons.meaning_of(step.reason) for step in steps if _takes_back(step)}
+    for step in shipments:
+        if is_imported or reasons.meaning_of(step.reason) in taken_back:
+            step.cause = step.evident_cause
+
+
+def _is_imported_order(effects: list[_Effect]) -> bool:
+    for effect in effects:
+        if isinstance(effect.subject, KeyUse):
+            return effect.subject.key.startswith(ORDER_KEY)
+    return False
+
+
+def _takes_back(step: Step) -> bool:
+    if step.kind in (Kind.REVERSE, Kind.RECEIVE):
+        return reasons.meaning_of(step.reason) in _TAKING_BACK
+    return step.cause == causes.RETURNED
+
+
+def _cause_of_all_lines(effect: _Effect) -> str | None:
+    if effect.kind == _REVERSE:
+        return None
+    kind = KIND_NAMES[effect.kind]
+    reason = effect.about.reason
+    cause = causes.cause_of(kind, reason)
+    if effect.kind != Kind.ADJUST or cause != causes.RETURNED:
+        return cause
+    directions = {_decode_line(line).delta < 0 for line in effect.lines}
+    if len(directions) != 1:
+        return None
+    return causes.cause_of(kind, reason, is_decrease=directions.pop())
+
+
 def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
-    about = effect.about
-    is_return = bool(effect.is_return)
-    step = Step(seq, index, first_entry, effect.kind, about.reason, about.reference, is_return)
+    step = Step(
+        seq,
+        index,
+        first_entry,
+        effect.kind,
+        effect.about.reason,
+        effect.about.reference,
+        is_marked_return=bool(effect.is_return),
+        cause=_cause_of_all_lines(effect),
+    )
     subject = effect.subject
     if isinstance(subject, (Reversed, PartlyReversed)):
         step.reverses = subject.seq

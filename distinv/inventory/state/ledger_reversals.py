@@ -14,8 +14,8 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.inventory.protocol import causes, reasons
-from distinv.inventory.protocol.causes import Breakdown, combined, evident_breakdown, negated
-from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS, Kind
+from distinv.inventory.protocol.causes import Breakdown, combined, negated
+from distinv.inventory.protocol.history import SALE_KINDS, Kind
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step
 
@@ -201,7 +201,7 @@ class Tracer:
         for step, delta in lines.deltas.get(self._level, ()):
             if step.kind in SALE_KINDS and original.shipped:
                 original.references.add(step.reference)
-                cause = causes.cause_of(KIND_NAMES[step.kind], step.reason)
+                cause = step.cause_of_line(delta)
                 if cause != causes.SOLD:
                     original.unsold = combined(original.unsold, {cause: -delta})
             elif step.kind != Kind.ALREADY_COUNTED:
@@ -218,7 +218,7 @@ class Tracer:
 
 def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
     """Trace the reversal of a command whose lines are all alike, or else return None."""
-    if original.cause == causes.UNKNOWN or original.reference is None:
+    if original.cause is None or original.reference is None:
         return None
     if delta:
         return Traced({cause_of_undoing(step, original): delta}, original.reference)
@@ -229,13 +229,16 @@ def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
 
 def _without_original(step: Step, delta: int) -> Breakdown:
     """Return the breakdown of a line that reverses nothing, or a command that is gone."""
+    if step.kind != Kind.REVERSE:
+        return combined({step.cause_of_line(delta): delta})
     if step.is_marked_return and delta > 0:
         return {causes.SOLD if _withdraws_sale(step) else causes.RETURNED: delta}
-    return evident_breakdown(KIND_NAMES[step.kind], step.reason, delta)
+    return causes.evident_breakdown("reverse", reasons.meaning_of(step.reason), delta)
 
 
 def cause_of_undoing(step: Step, original: Outline) -> str:
     """Return the cause of reversing a command whose operations all have the same cause."""
+    assert original.cause is not None
     if original.cause == causes.SOLD and original.only_ships:
         return _cause_for_sale(step, original)
     return original.cause
