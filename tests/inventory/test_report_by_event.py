@@ -261,6 +261,27 @@ def test_sale_entered_after_a_feed_ends_at_the_real_stock(shop, report):
     assert report(shop, since=fed_at + TICK) == row(opening=95, adjusted=-5, closing=90)
 
 
+@pytest.mark.parametrize("paperwork", ["late sale", "correction", "dated set"])
+def test_punctual_count_does_not_change_a_closed_period_with_a_feed(shop, report, paperwork):
+    delivery = shop.receive({"A": 100})
+    earlier = shop.wait(DAY_S)
+    shop.wait(DAY_S)
+    shop.set_on_hand("A", 20, force=True)
+    shop.wait(DAY_S)
+    if paperwork == "late sale":
+        shop.purchase({"A": 5}, occurred_at=earlier)
+    elif paperwork == "correction":
+        shop.reverse(delivery, {"A": 5})
+    else:
+        shop.set_on_hand("A", 15, force=True, occurred_at=earlier)
+    until = shop.wait(DAY_S)
+    closed = report(shop, until=until)
+    shop.wait(DAY_S)
+    count(shop, 15)
+    assert report(shop, until=until) == closed
+    assert report(shop, since=until + TICK) == row(opening=15, closing=15)
+
+
 def test_count_is_corrected_in_parts(shop, report):
     shop.receive({"A": 10})
     sold_at = shop.wait(DAY_S)
@@ -322,6 +343,16 @@ def test_late_movement_keeps_the_unit_of_its_booking(shop, report):
     shop.receive({"A": 150}, occurred_at=until)
     expected = row(received=250, closing=250) + row(unit="m", received=1.5, closing=1.5)
     assert report(shop, until=until) == expected
+
+
+def test_count_contains_a_late_sale_in_another_scale(shop, report):
+    sold_at = shop.receive({"A": 5}).at
+    until = shop.wait(DAY_S)
+    count(shop, 0)
+    shop.wait(DAY_S)
+    shop.put_item("A", scale=1)
+    shop.purchase({"A": 50}, occurred_at=sold_at)
+    assert report(shop, until=until) == row(received=5, sold=5)
 
 
 def test_paperwork_for_an_archived_year_changes_the_opening_stock(shop, report):

@@ -4,6 +4,9 @@ An *event* is one cause of a ledger entry, at the time at which it happened. An 
 event that fixes the stock: a count, or another `set_on_hand`. A correction is no event, but changes
 the events of the command that it corrects.
 
+Unlike a count, a *plain* `set_on_hand` does not keep later paperwork from changing the real stock.
+An *echo* is the event that repeats such a change at the time of its entry, as an adjustment.
+
 `dating` turns movements into events, `table` keeps them on disk, and `replay` applies them in the
 order of time. `early` handles the events that happened in the archived part of the history.
 """

@@ -8,7 +8,7 @@ from itertools import count
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.events.early import UNKNOWN_TIME, EarlyEvents
-from distinv.api.history.events.table import Event, EventTable, Part
+from distinv.api.history.events.table import IN_FORCE, Event, EventTable, Part
 from distinv.api.history.movements import Movement
 from distinv.api.query_builders import PreparedQuery
 from distinv.inventory.apply.landmarks import states_that_goods_moved
@@ -32,6 +32,8 @@ class EventRecorder:
         self._ids = count()
         self._overwritten_us: dict[tuple[str, str], int] = {}
         """The time of each level's latest overwrite so far, even if its stocktake is still open."""
+        self._set_us: dict[int, int] = {}
+        """The time of each level's latest plain `set_on_hand` so far."""
         self._applied_lines: dict[int, dict[str, CountLineRow]] = {}
         """The lines of the stocktakes that the current command applies, by step and SKU."""
         self._handlers = {
@@ -93,26 +95,61 @@ class EventRecorder:
 
     def _store(self, event: Event) -> None:
         self._table.add(event)
+        self._follow_up(event, event.units, event.seq)
+
+    def _follow_up(self, event: Event, units: int, seq: int) -> None:
+        """Handle units that the command at `seq` adds before the archive's end, or a plain set."""
         if event.time_us < self._early.start_us:
-            self._early.add(event, event.units)
+            units = self._early.add(event, units)
+        set_us = self._set_us.get(event.level)
+        if set_us is None or set_us < event.time_us or event.is_count or not units:
+            return
+        echo = Event(
+            time_us=event.entered_us,
+            recorded_seq=seq,
+            step=0,
+            seq=0,
+            level=event.level,
+            id=next(self._ids),
+            balance=event.balance,
+            cause=causes.ADJUSTED,
+            booked=units,
+            units=units,
+            entered_us=event.entered_us,
+            echoed_us=event.time_us,
+            echoed_seq=event.recorded_seq,
+        )
+        self._table.add(echo)
 
     def _add_movement(self, command: PastCommand, movement: Movement) -> None:
         for cause, units in movement.breakdown.items():
             self._store(self._event(command, movement, cause, units))
 
     def _add_already_counted(self, command: PastCommand, movement: Movement) -> None:
-        """This is no event, because the replay finds which count contains a late movement."""
-        self._early.add_already_counted(movement)
+        """The replay finds the count that contains a late movement, unless that count is early."""
+        if self._early.is_counted_early(movement):
+            units = movement.effect.lines[movement.line].delta
+            event = self._event(command, movement, causes.COUNTED, units)
+            event.time_us = UNKNOWN_TIME
+            self._follow_up(event, units, command.seq)
 
     def _add_set_on_hand(self, command: PastCommand, movement: Movement) -> None:
         effect = movement.effect
         line = effect.lines[movement.line]
         cause = causes.cause_of(effect.kind_name, effect.reason)
         event = self._event(command, movement, cause, line.delta)
+        quantity = effect.recounts[movement.line].quantity if effect.recounts else line.on_hand
         if effect.counted_us is not None:
             event.time_us = effect.counted_us
-        quantity = effect.recounts[movement.line].quantity if effect.recounts else line.on_hand
+            event.is_count = 1
+            self._store_overwrite(movement, event, quantity)
+            return
         self._store_overwrite(movement, event, quantity)
+        self._set_us[event.level] = command.time_us
+        if event.time_us < command.time_us:  # The real stock is set now, whatever the stated time.
+            again = self._event(command, movement, cause, 0)
+            again.time_us = command.time_us
+            self._store_overwrite(movement, again, quantity)
 
     def _add_stocktake_line(self, command: PastCommand, movement: Movement) -> None:
         line = movement.effect.lines[movement.line]
@@ -124,11 +161,12 @@ class EventRecorder:
         event.time_us = counted.time_us
         event.recorded_seq = counted.seq
         event.step = step_of(counted)
+        event.is_count = 1
         self._store_overwrite(movement, event, counted.counted)
 
     def _store_overwrite(self, movement: Movement, event: Event, quantity: int) -> None:
         event.expected = quantity - event.units
-        event.overwrites = 1
+        event.overwrites = IN_FORCE
         self._store(event)
         self._note_overwrite(movement.balance.sku, movement.balance.location, event.time_us)
         self._early.note_overwrite(movement, event)
@@ -148,33 +186,38 @@ class EventRecorder:
         for cause, units in movement.breakdown.items():
             event = self._event(command, movement, cause, units)
             event.time_us = UNKNOWN_TIME
-            event.overwrites = int(movement.effect.has_reversible_counts)
+            event.is_count = int(movement.effect.has_reversible_counts)
             self._store(event)
 
     def _correct(self, command: PastCommand, movement: Movement) -> None:
         """Undo all that the mistake did at a level, or else as much as the breakdown says."""
         mistake = self._table.parts(movement.effect.reverses, movement.balance.level)
-        breakdown = movement.breakdown
-        if _cancels(breakdown, mistake):
+        if _cancels(movement.breakdown, mistake):
             for part in reversed(mistake):
-                self._change(command, Part(part.event, -part.units, -part.overwrites))
+                self._change(command, part.inverse())
             return
-        for cause, units in breakdown.items():
+        self._correct_partly(command, movement, mistake)
+        if movement.effect.completes_reversal:
+            # The last part of a correction also withdraws the mistake's overwrites.
+            for part in mistake:
+                if part.overwrites:
+                    self._change(command, part.inverse()._replace(units=0))
+
+    def _correct_partly(
+        self, command: PastCommand, movement: Movement, mistake: list[Part]
+    ) -> None:
+        """Take the units of each cause from the mistake's events with that cause."""
+        for cause, units in movement.breakdown.items():
             candidates = [part for part in mistake if cause in (part.event.cause, causes.UNKNOWN)]
             if not candidates:  # Protocol 3 did not mark its returns.
                 self._store(self._event(command, movement, cause, units))
                 continue
             for share in _shares(candidates, units):
                 self._change(command, share)
-        if movement.effect.completes_reversal:
-            for part in mistake:
-                if part.overwrites:
-                    self._change(command, Part(part.event, 0, -part.overwrites))
 
     def _change(self, command: PastCommand, part: Part) -> None:
         self._table.correct(command.seq, command.time_us, part)
-        if part.event.time_us < self._early.start_us:
-            self._early.add(part.event, part.units)
+        self._follow_up(part.event, part.units, command.seq)
 
 
 def _cancels(breakdown: causes.Breakdown, parts: list[Part]) -> bool:
@@ -198,10 +241,10 @@ def _shares(candidates: list[Part], units: int) -> Iterator[Part]:
         share = _limited(units, -part.units)
         share = _limited(event.units + share, event.booked) - event.units
         if share:
-            yield Part(event, share, 0)
+            yield Part(event, share)
             units -= share
     if units:
-        yield Part(last.event, units, 0)
+        yield Part(last.event, units)
 
 
 def _limited(units: int, limit: int) -> int:

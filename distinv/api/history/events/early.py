@@ -11,6 +11,7 @@ from collections import Counter
 
 from distinv.api.history.events.table import Event
 from distinv.api.history.movements import Movement
+from distinv.inventory.protocol.history import LastCount
 
 UNKNOWN_TIME = -(2**63)
 """The time of an archived mistake, and the start of a complete history. No time is earlier."""
@@ -28,47 +29,39 @@ class EarlyEvents:
         """The levels that have an overwrite after the start."""
         self._counted: set[int] = set()
         """Those of the levels whose overwrite is a count."""
-        self._early_count_us: dict[int, int | None] = {}
-        """For such a level, the time of its last count before the start, or None if it has none.
-
-        Protocol 3 did not record it, so the level may be missing.
-        """
+        self._count_before: dict[int, LastCount | None] = {}
+        """The last count that such a level had before. Protocol 3 did not record it."""
 
     def note_overwrite(self, movement: Movement, event: Event) -> None:
         if not self.start_seq or event.time_us < self.start_us:
             return
         self._overwritten.add(event.level)
-        effect = movement.effect
-        is_count = effect.stocktake is not None or effect.counted_us is not None
-        if not is_count or event.level in self._counted:
-            return
-        self._counted.add(event.level)
-        if effect.recounts:
-            before = effect.recounts[movement.line].before
-            self._early_count_us[event.level] = None if before is None else before.time_us
+        if event.is_count and event.level not in self._counted:
+            self._counted.add(event.level)
+            if movement.effect.recounts:
+                self._count_before[event.level] = movement.effect.recounts[movement.line].before
 
-    def add_already_counted(self, movement: Movement) -> None:
-        if self.start_seq and movement.balance.level not in self._counted:
-            self.changes[movement.balance.number] += sum(movement.breakdown.values())
+    def is_counted_early(self, movement: Movement) -> bool:
+        """Return whether an `ALREADY_COUNTED` line is due to a count before the start."""
+        return self.start_seq > 0 and movement.balance.level not in self._counted
 
-    def add(self, event: Event, units: int) -> None:
-        """Add the units of an early event, or of its correction."""
-        change = self._change_by(event, units)
-        if change is None:
+    def add(self, event: Event, units: int) -> int:
+        """Add the units of an early event or of its correction, and return those that apply."""
+        if self._needs_archive(event):
             self.uncertain.add(event.balance)
-        else:
-            self.changes[event.balance] += change
+            return 0
+        count = self._count_before.get(event.level)
+        if count is not None and event.time_us < count.time_us:
+            return 0
+        self.changes[event.balance] += units
+        return units
 
-    def _change_by(self, event: Event, units: int) -> int | None:
-        if event.overwrites and event.level in self._overwritten:
-            return None  # The later overwrite has hidden the difference that this one makes.
+    def _needs_archive(self, event: Event) -> bool:
+        if (event.overwrites or event.is_count) and event.level in self._overwritten:
+            return True  # The later overwrite has hidden the difference that this one makes.
         if event.level not in self._counted:
-            return units  # An `ALREADY_COUNTED` line takes back what an earlier count contains.
-        if event.level not in self._early_count_us:
-            return None
-        count_us = self._early_count_us[event.level]
-        if count_us is None:
-            return units
-        if event.time_us == UNKNOWN_TIME:
-            return None
-        return 0 if event.time_us < count_us else units
+            return False  # An `ALREADY_COUNTED` line takes back what an earlier count contains.
+        if event.level not in self._count_before:
+            return True
+        was_counted_before = self._count_before[event.level] is not None
+        return was_counted_before and event.time_us == UNKNOWN_TIME

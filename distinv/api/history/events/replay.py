@@ -1,8 +1,7 @@
 """Apply events in the order of time, to find the difference that each overwrite would have made.
 
-Invariant: a replay ends at the real stock. The events alone do, except where the order of entry
-has affected the stock: a late movement changes it even if a plain `set_on_hand` has followed. Such
-a *remainder* belongs to the time at which it was entered.
+Invariant: a replay ends at the real stock. The events alone do, except where the order of entry has
+affected a count, as under protocol 3. Such a *remainder* belongs to the time of that entry.
 """
 
 from __future__ import annotations
@@ -14,8 +13,9 @@ from attrs import define
 
 from distinv._util.messages import Message
 from distinv.api.history.events.early import EarlyEvents
-from distinv.api.history.events.table import Event
+from distinv.api.history.events.table import IN_FORCE, Event
 from distinv.api.history.movements import Balance
+from distinv.api.history.units import Measure
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import causes
 
@@ -27,7 +27,7 @@ class Totals(Protocol):
     def add(self, balance: Balance, cause: str, units: int) -> None: ...
 
 
-@define
+@define(eq=False)
 class _Stock:
     """The replay of one level in one measure."""
 
@@ -40,7 +40,22 @@ class _Stock:
     """The latest time at which any of the events so far was entered."""
     remainder_us: int | None = None
     """The value of `entered_us` at the latest overwrite."""
-    remainder_cause: str = causes.COUNTED
+    overwrite: Event | None = None
+    count: Event | None = None
+    """The latest overwrite so far, and the latest one that is a count."""
+
+    def takes(self, echo: Event) -> bool:
+        """Return whether a plain set has absorbed the echo's event, and no count contains it."""
+        echoed = echo.echoed_us, echo.echoed_seq
+        overwrite = self.overwrite
+        if overwrite is None or overwrite.is_count:
+            return False
+        if echoed >= (overwrite.time_us, overwrite.recorded_seq):
+            return False
+        count = self.count
+        if count is None or count.seq > echo.recorded_seq:
+            return True
+        return echoed > (count.time_us, count.recorded_seq)
 
 
 class Replay:
@@ -51,10 +66,11 @@ class Replay:
         self._start_us = early.start_us
         self._period_us = period_us
         self._totals = totals
-        self._stocks: dict[object, _Stock] = {}
+        self._of_level: dict[int, dict[Measure | None, _Stock]] = {}
         self._of_balance: list[_Stock] = []
         for balance in balances:
-            stock = self._stocks.setdefault((balance.level, balance.measure), _Stock(balance))
+            by_measure = self._of_level.setdefault(balance.level, {})
+            stock = by_measure.setdefault(balance.measure, _Stock(balance))
             self._of_balance.append(stock)
             opening = balance.opening + early.changes[balance.number]
             totals.add_opening(stock.balance, opening)
@@ -72,13 +88,21 @@ class Replay:
             stock = self._of_balance[event.balance]
             if event.entered_us > stock.entered_us:
                 stock.entered_us = event.entered_us
-            if event.overwrites > 0:
-                self._overwrite(stock, event)
-            else:
+            if event.overwrites == IN_FORCE:
+                self._overwrite(stock, event, event.expected + event.units)
+                if event.is_count:
+                    self._count_other_measures(stock, event)
+            elif not event.echoed_seq or stock.takes(event):
                 self._move(stock, event.time_us, event.cause, event.units)
         return event is not None
 
-    def _overwrite(self, stock: _Stock, event: Event) -> None:
+    def _count_other_measures(self, stock: _Stock, event: Event) -> None:
+        """A count also contains the late movements that were booked after a change of unit."""
+        for other in self._of_level[event.level].values():
+            if other is not stock:
+                self._overwrite(other, event, 0)
+
+    def _overwrite(self, stock: _Stock, event: Event, quantity: int) -> None:
         if stock.is_uncertain and event.time_us >= self._period_us.start:
             raise InvalidRequest(
                 Message(
@@ -90,11 +114,12 @@ class Replay:
                     seq=event.seq,
                 )
             )
-        assert event.expected is not None
-        self._move(stock, event.time_us, event.cause, event.expected + event.units - stock.replayed)
+        self._move(stock, event.time_us, event.cause, quantity - stock.replayed)
         stock.is_uncertain = False
         stock.remainder_us = stock.entered_us
-        stock.remainder_cause = event.cause
+        stock.overwrite = event
+        if event.is_count:
+            stock.count = event
 
     def _move(self, stock: _Stock, time_us: int, cause: str, units: int) -> None:
         stock.replayed += units
@@ -104,10 +129,11 @@ class Replay:
             self._totals.add(stock.balance, cause, units)
 
     def finish(self) -> None:
-        for stock in self._stocks.values():
+        for stock in dict.fromkeys(self._of_balance):
             remainder = stock.real - stock.replayed
             if stock.is_uncertain:  # Without an overwrite, the real stock shows the early events.
                 self._totals.add_opening(stock.balance, remainder)
             elif remainder:
                 time_us = stock.remainder_us or stock.entered_us
-                self._move(stock, time_us, stock.remainder_cause, remainder)
+                cause = causes.COUNTED if stock.overwrite is None else stock.overwrite.cause
+                self._move(stock, time_us, cause, remainder)

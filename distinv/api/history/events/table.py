@@ -14,12 +14,15 @@ from msgspec.structs import astuple
 from distinv._util.messages import Message
 from distinv.errors import StorageError
 
+IN_FORCE = 1
+WITHDRAWN = -IN_FORCE
+
 _BATCH_EVENTS = 1_000
 _SCHEMA = """
 PRAGMA journal_mode = OFF;
 CREATE TABLE events (
     time_us, recorded_seq, step, seq, level, id, balance, cause, booked, units, entered_us,
-    expected, overwrites, PRIMARY KEY (seq, level, id)
+    expected, overwrites, is_count, echoed_us, echoed_seq, PRIMARY KEY (seq, level, id)
 ) WITHOUT ROWID;
 CREATE TABLE corrections (seq, level, event_seq, event_id, units, overwrites);
 CREATE INDEX corrections_by_command ON corrections (seq, level);
@@ -38,7 +41,7 @@ class Event(msgspec.Struct, gc=False):
     step: int
     """With `recorded_seq`, the order among equal times. A stocktake is recorded before `seq`."""
     seq: int
-    """The command that booked the event."""
+    """The command that booked the event, or 0 for an echo, which cannot be corrected."""
     level: int
     id: int
     balance: int
@@ -49,10 +52,14 @@ class Event(msgspec.Struct, gc=False):
     """The same change, after all corrections."""
     entered_us: int
     """The time at which the event was booked, or last corrected."""
-    expected: int | None = None
+    expected: int = 0
     """For an overwrite, the stock that it was compared with. The new stock is this plus `units`."""
     overwrites: int = 0
-    """1 for an overwrite, and -1 for one that a correction has withdrawn."""
+    """`IN_FORCE` or `WITHDRAWN` for an overwrite, and 0 for a movement."""
+    is_count: int = 0  # SQLite binds a bool much more slowly.
+    echoed_us: int = 0
+    echoed_seq: int = 0
+    """For an echo, the `time_us` and `recorded_seq` of the event that it repeats."""
 
 
 class Part(NamedTuple):
@@ -60,8 +67,11 @@ class Part(NamedTuple):
 
     event: Event
     units: int
-    overwrites: int
+    overwrites: int = 0
     """The value that the command gave to `Event.overwrites`, or 0 if it left that alone."""
+
+    def inverse(self) -> Part:
+        return Part(self.event, -self.units, -self.overwrites)
 
 
 class EventTable:
@@ -76,7 +86,7 @@ class EventTable:
 
     def _write(self) -> None:
         self._database.executemany(
-            "REPLACE INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            "REPLACE INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             map(astuple, self._unwritten),
         )
         self._unwritten.clear()
@@ -86,7 +96,9 @@ class EventTable:
         self._write()
         key = seq, level
         rows = self._database.execute("SELECT * FROM events WHERE seq = ? AND level = ?", key)
-        parts = [Part(event, event.booked, abs(event.overwrites)) for event in starmap(Event, rows)]
+        parts = []
+        for event in starmap(Event, rows):
+            parts.append(Part(event, event.booked, IN_FORCE if event.overwrites else 0))
         corrected: dict[int, Event] = {}
         for units, overwrites, *row in self._database.execute(_CORRECTED_EVENTS, key):
             event = Event(*row)
