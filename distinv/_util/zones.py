@@ -58,6 +58,8 @@ def local_zone_name() -> str:
 
 def zone_name_of(at: datetime) -> str:
     """Return the name of a time's zone, such as Europe/Berlin or UTC+01:00."""
+    if at.tzname() == "UTC" and at.utcoffset():  # `TZ=UTC+1` gives this name to another offset.
+        return f"UTC{at:%z}"
     # `astimezone()` keeps only the abbreviation of the local zone.
     if isinstance(at.tzinfo, timezone) and at.tzname() != "UTC" and at.tzname() in time.tzname:
         return local_zone_name()

@@ -399,7 +399,7 @@ def test_many_levels_are_not_searched_one_by_one(shop, tmp_path, what):
     intercept(shop, "query", noting)
     when = {"at": seq} if what == "levels" else {"since": seq, "until": seq}
     assert shop.export(tmp_path / "old.csv", what=what, for_excel=True, **when).rows == 30
-    assert prefixes == {stock.NO_SKU}
+    assert prefixes == {stock.NO_SKU, "S0"}
 
 
 def test_long_later_history_of_few_levels_is_not_read(shop, report, monkeypatch):

@@ -97,10 +97,10 @@ async def _recorded_items(backend: Backend, seq: int, skus: set[str]) -> dict[st
 
 async def _possibly_replaced(backend: Backend, seq: int, skus: list[str]) -> list[str]:
     """Return those of the items that may have been deleted or had another measure since `seq`."""
-    if not skus or not supports(backend, Feature.LEDGER_FACTS):
+    if len(skus) <= 1 or not supports(backend, Feature.LEDGER_FACTS):
         return skus
-    if (await _look_up(backend, seq, NO_SKU)).doubtful_until:
-        return skus  # The seq is older than the records of former measures.
+    if (await _look_up(backend, seq, skus[0])).doubtful_until:
+        return skus  # The seq is older than the records, so every edited item is doubtful.
     replaced = []
     for start in range(0, len(skus), paging.PAGE_ROWS):
         part = skus[start : start + paging.PAGE_ROWS]
@@ -113,6 +113,8 @@ async def _possibly_replaced(backend: Backend, seq: int, skus: list[str]) -> lis
 async def _look_up(backend: Backend, seq: int, sku: str) -> PastItem:
     """Ask for one item. Before release 0.5, a server sends it only together with a level."""
     after = None
+    if supports(backend, Feature.LEDGER_FACTS):
+        after = NO_SKU, ""  # This saves the search for a level.
     pins: tuple[Pin, ...] = ()
     while True:
         listing = LevelListQuery(sku, None, None, after, 1)
