@@ -448,6 +448,13 @@ def test_older_server_is_rejected(shop, report, answered, monkeypatch):
         report()
 
 
+def test_write_off_without_facts_in_the_history_is_no_sale(shop, report, monkeypatch):
+    shop.receive({"A": 1})
+    shop.ship({"A": 1}, reason="Damaged")
+    monkeypatch.setattr(LedgerFacts, "added_to", lambda _, history, limits: history)
+    assert report() == [{"sku": "A", "received": 1, "adjusted": -1}]
+
+
 def test_correction_needs_facts_from_the_history_or_the_ledger(shop, report, monkeypatch):
     shop.reverse(shop.receive({"A": 1}))
     monkeypatch.setattr(LedgerFacts, "added_to", lambda _, history, limits: history)

@@ -19,7 +19,7 @@ from distinv.api.history.reading import history_changed
 from distinv.api.history.stock import OnHand, read_stock
 from distinv.api.history.units import Measure, items_at
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.inventory.protocol.causes import Breakdown, evident_breakdown
+from distinv.inventory.protocol.causes import Breakdown, evident_breakdown, may_override_evident
 from distinv.inventory.protocol.kinds import Kind
 
 _REVERSE = Kind.REVERSE.value  # Looking up a member of an enum is slow.
@@ -75,16 +75,16 @@ class MovementReader:
 
     async def read(self, command: PastCommand) -> list[Movement]:
         movements = []
-        has_reversal = False
+        needs_server = False
         for step, effect in enumerate(command.effects, 1):
             if effect.item is not None:
                 self._measures[effect.item.sku] = Measure.of(effect.item)
             if not effect.lines or not effect.moves_stock:
                 continue
-            if effect.kind == _REVERSE:
-                has_reversal = True
             kind = effect.kind_name
             reason = effect.reason
+            if effect.kind == _REVERSE or may_override_evident(kind, reason):
+                needs_server = True
             for index, line in enumerate(effect.lines):
                 balance = self._current.get((line.sku, line.location))
                 if balance is None or balance.measure != self._measures.get(line.sku):
@@ -92,7 +92,7 @@ class MovementReader:
                 balance.change += line.delta
                 breakdown = evident_breakdown(kind, reason, line.delta)
                 movements.append(Movement(effect, step, index, balance, breakdown))
-        if has_reversal or command.facts:
+        if needs_server:
             await self._explain(command, movements)
         return movements
 
@@ -107,10 +107,10 @@ class MovementReader:
         return balance
 
     async def _explain(self, command: PastCommand, movements: list[Movement]) -> None:
-        """Take the breakdowns from the server, which traces each reversal to its original."""
+        """Take the breakdowns from the server, which traces reversals and interprets reasons."""
         if command.facts:
             entries = list(command.entries())
-        else:  # The facts did not fit into the response, but the ledger has them in pages.
+        else:  # The facts may not have fitted into the response, but the ledger has pages.
             listing = partial(query_builders.ledger, since=command.seq, until=command.seq)
             entries = [entry async for entry in paging.rows(self._backend, listing)]
         if len(entries) != len(movements):

@@ -136,7 +136,7 @@ class EventRecorder:
     def _add_set_on_hand(self, command: PastCommand, movement: Movement) -> None:
         effect = movement.effect
         line = effect.lines[movement.line]
-        cause = causes.cause_of(effect.kind_name, effect.reason)
+        cause = min(movement.breakdown, default=causes.cause_of(effect.kind_name, effect.reason))
         event = self._event(command, movement, cause, line.delta)
         quantity = effect.recounts[movement.line].quantity if effect.recounts else line.on_hand
         if effect.counted_us is not None:
