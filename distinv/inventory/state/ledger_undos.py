@@ -8,7 +8,7 @@ can undo the rows of several references, so such a query shows only that referen
 from __future__ import annotations
 
 from collections import Counter
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
@@ -55,6 +55,15 @@ def _may_have(original: Outline | None, reference: str) -> bool:
     return any(step.reference == reference or step.reverses for step in original.steps)
 
 
+class _Original(NamedTuple):
+    """The shares of an undone command at one level, by the line of the undo that undoes them."""
+
+    moved: Shares
+    """The undo's `REVERSE` line undoes these."""
+    counted: Shares
+    """The undo's `ALREADY_COUNTED` line undoes these."""
+
+
 class _Divider:
     """Divides the lines at one level among references."""
 
@@ -62,7 +71,7 @@ class _Divider:
         self._outlines = outlines
         self._level = level
         self._tracer = Tracer(outlines, level)
-        self._originals: dict[tuple[int, bool], Shares] = {}
+        self._originals: dict[int, _Original] = {}
 
     def shares(self, step: Step, delta: int, depth: int = 0) -> Shares:
         """Return the shares of any line. That of an undo has the references of its original."""
@@ -73,12 +82,14 @@ class _Divider:
         if is_counted:
             reference = reference or self._tracer.reference_of_already_counted(step.seq)
             reversal = self._cancelled_by(step, delta)
-        original: Shares = {}
+        undone: Shares = {}
         if is_undo(reference) and depth < DEPTH_MAX:
-            original = self._original(reversal.reverses, depth, is_counted=is_counted)
-        references = {owner for owner, _ in original}
+            original = self._original(reversal.reverses, depth)
+            undone = original.counted if is_counted else original.moved
+        references = {owner for owner, _ in undone}
         if len(references) > 1:
-            return self._undone_part(original, reversal, delta, is_counted=is_counted)
+            start = 0 if is_counted else self._reversed_before(reversal, undone)
+            return _opposite_of_units(undone, start, start + abs(delta))
         reference = min(references, default=reference)
         return {(reference, cause): units for cause, units in traced.breakdown.items()}
 
@@ -89,34 +100,45 @@ class _Divider:
             return next((step for step in steps if step.index > counted.index), counted)
         return next((step for step in reversed(steps) if step.index < counted.index), counted)
 
-    def _original(self, seq: int, depth: int, *, is_counted: bool) -> Shares:
-        """Add up either a command's `ALREADY_COUNTED` lines, or its other lines."""
+    def _original(self, seq: int, depth: int) -> _Original:
         if self._outlines.get(seq) is None:
-            return {}
-        if (seq, is_counted) not in self._originals:
+            return _Original(moved={}, counted={})
+        if seq not in self._originals:
             report_work()
-            total: Counter[tuple[str, str]] = Counter()
-            lines = self._outlines.lines(seq).deltas.get(self._level, ())
-            counted = sum(delta for step, delta in lines if step.kind == Kind.ALREADY_COUNTED)
-            for step, delta in lines:
-                # If these lines cancel out, the undo has no such line, and its reversal stands in.
-                has_own_undo = step.kind == Kind.ALREADY_COUNTED and counted != 0
-                if has_own_undo == is_counted:
-                    total.update(self.shares(step, delta, depth + 1))
-            self._originals[seq, is_counted] = total
-        return self._originals[seq, is_counted]
+            self._originals[seq] = self._add_up(seq, depth)
+        return self._originals[seq]
 
-    def _undone_part(
-        self, original: Shares, reversal: Step, delta: int, *, is_counted: bool
-    ) -> Shares:
-        """Return the opposite of the units that follow those of earlier reversals."""
-        before = 0
-        if not is_counted:
-            totals, _ = self._outlines.lines(reversal.seq).totals[reversal.index]
-            before = totals.of(self._level, abs(sum(original.values())), is_major=True)
-        part = Counter(_first_units(original, before))
-        part.subtract(_first_units(original, before + abs(delta)))
-        return part
+    def _add_up(self, seq: int, depth: int) -> _Original:
+        """Add up the shares of a command's lines."""
+        everything: Counter[tuple[str, str]] = Counter()
+        moved: Counter[tuple[str, str]] = Counter()
+        counted: Counter[tuple[str, str]] = Counter()
+        for step, delta in self._outlines.lines(seq).deltas.get(self._level, ()):
+            shares = self.shares(step, delta, depth + 1)
+            everything.update(shares)
+            if step.kind == Kind.ALREADY_COUNTED:
+                counted.update(shares)
+            else:
+                moved.update(shares)
+        if counted.total() == 0:  # The undo needs no `ALREADY_COUNTED` line for these.
+            return _Original(moved=everything, counted={})
+        return _Original(moved, counted)
+
+    def _reversed_before(self, reversal: Step, original: Shares) -> int:
+        """Return the number of the original's units that earlier reversals have taken."""
+        totals_before, _ = self._outlines.lines(reversal.seq).totals[reversal.index]
+        all_units = abs(sum(original.values()))
+        return totals_before.of(self._level, all_units, is_major=True)
+
+
+def _opposite_of_units(shares: Shares, start: int, stop: int) -> Shares:
+    """Return the shares that undo a slice of the units, in their booked order.
+
+    If X received 4 and then Y received 5, the slice from 3 to 6 gives -1 for X and -2 for Y.
+    """
+    opposite = Counter(_first_units(shares, start))
+    opposite.subtract(_first_units(shares, stop))
+    return opposite
 
 
 def _first_units(shares: Shares, units: int) -> Shares:
