@@ -173,3 +173,27 @@ def test_import_and_undo_follow_chains_of_reversals(shop, seed):
         shop.undo_import(returned.import_id)
     assert shop.stock() == before
     assert (shop.undo_import(sold.import_id).remaining, shop.stock()) == ((), [30])
+
+
+@pytest.mark.parametrize("protocol", [5, 6])
+def test_count_in_another_letter_case_keeps_its_time(tmp_path, monkeypatch, protocol):
+    monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)
+    with Shop(tmp_path) as shop:
+        shop.load("set", SHEET, f"A,20,Count,{NINE}")
+        shop.ship({"A": 1}, occurred_at=at(8))
+        shop.ship({"A": 5}, occurred_at=at(10))
+        assert shop.stock() == [15]
+
+
+def test_rerun_recognizes_a_count_that_was_sent_without_its_time(tmp_path, monkeypatch):
+    monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 5)
+    with Shop(tmp_path) as shop:
+        shop.load("set", SHEET, "A,20,Count,", import_id="sheet")
+        assert shop.load("set", SHEET, f"A,20,Count,{NINE}", import_id="sheet").replayed == 1
+
+
+def test_return_that_was_received_in_another_letter_case_is_not_booked_again(shop):
+    shop.purchase({"A": 5}, reference="7")
+    shop.receive({"A": 2}, reference="7", reason="Returned")
+    assert shop.load("orders", RETURNS, "7,A,5,2").errors == ()
+    assert shop.stock() == [27]

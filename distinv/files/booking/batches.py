@@ -71,6 +71,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
+from distinv.inventory.protocol.reasons import COUNT, meaning_of
 from distinv.inventory.protocol.rejections import Reason, reason_of
 
 BATCH_ROWS = 500
@@ -525,7 +526,7 @@ class BatchImport(Import):
         """Return whether a command came from this batch, in either order that `send` tries."""
         return any(
             earlier.was_sent_as(self._command(variant).operations)
-            for variant in (batch, batch.increases_first())
+            for variant in (batch, batch.increases_first(), _with_undated_counts(batch, earlier))
         )
 
     def _reject_id_conflict(self, batch: Batch) -> None:
@@ -537,6 +538,23 @@ class BatchImport(Import):
         )
         for row in batch.rows:
             self.tally.reject(row.line, IdempotencyKeyReused.code, message)
+
+
+def _with_undated_counts(batch: Batch, earlier: PastCommand) -> Batch:
+    """Return the batch as releases up to 0.5 sent it: a row with the reason "Count" had no time."""
+    spellings = {
+        (line.sku, line.location): effect.reason
+        for effect in earlier.effects
+        if effect.kind == Kind.SET_ON_HAND and effect.reason != COUNT
+        for line in effect.lines
+    }
+    rows = []
+    for row in batch.rows:
+        spelling = spellings.get(key_of(row), "")
+        if row.about.reason == COUNT and meaning_of(spelling) == COUNT:
+            row = replace(row, about=replace(row.about, reason=spelling, occurred=None))
+        rows.append(row)
+    return evolve(batch, rows=rows)
 
 
 def _affected_levels(effects: Iterable[PastEffect]) -> set[Key]:

@@ -39,6 +39,7 @@ from distinv.files.orders.balance import Balance, Coverage
 from distinv.files.orders.move import Move
 from distinv.files.orders.reversals import Chains, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.reasons import RETURNED, meaning_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import LedgerEntry, Page, Reservation
 
@@ -259,7 +260,7 @@ class OrderLedger:
         if entry.kind != "receive":
             return entry.kind == "reverse"
         if entry.reason != "correction":
-            return entry.reason == "returned"
+            return meaning_of(entry.reason) == RETURNED
         # An import receives cancelled goods as a correction where it cannot reverse their sale.
         sender = await self._sender_of(entry)
         return sender.has_signed(entry.note or "")

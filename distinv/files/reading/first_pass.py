@@ -13,13 +13,14 @@ from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.checking.virtual_locations import without_virtual_stock
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import is_total, total_of
+from distinv.files.reading.cell_formats import is_blank, is_total, total_of
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.row_reader import Lot, Row
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
 from distinv.files.timing.dating import dated_rows
 from distinv.files.words import FRACTIONAL_UNITS, PIECES
+from distinv.inventory.protocol.reasons import COUNT, meaning_of
 from distinv.layout import IGNORE
 from distinv.model import Question
 
@@ -186,7 +187,9 @@ class FirstPass:
 
     def _keep_time_only_for_count(self, row: Row) -> None:
         """Drop the time of a `set` row, with a note, because only a count can be back-dated."""
-        if row.values.get("reason") == "count":
+        if meaning_of(str(row.values.get("reason"))) == COUNT:
+            if not is_blank(row.values["occurred_at"]):
+                row.values["reason"] = COUNT  # Servers before protocol 6 need lower case.
             self.notes[_DATED_COUNTS] = None
         else:
             self.notes[_TIME_IGNORED] = None
