@@ -145,3 +145,18 @@ async def test_imported_cancellation_has_the_time_of_its_sale(tmp_path: Path) ->
         for _ in range(2):
             assert await rows_after_import("cancel") == 0
             assert [await shop.available(sku) for sku in (A, B)] == [10, 10]
+
+
+@pytest.mark.parametrize("steps", [["cancel"], ["sold", "cancel"]])
+async def test_imported_cancellation_has_the_time_of_each_line(
+    tmp_path: Path, steps: list[str]
+) -> None:
+    path = tmp_path / "orders.csv"
+    march, april = datetime(2020, 3, 1, tzinfo=UTC), datetime(2020, 4, 1, tzinfo=UTC)
+    async with stocked() as (shop, _):
+        for first, second in [("sold", "sold"), *[(step, "cancel") for step in steps]]:
+            lines = f"O1,{A},2,{first},{march}\nO1,{A},3,{second},{april}\n"
+            path.write_text(f"reference,sku,quantity,status,occurred_at\n{lines}")
+            await shop.import_file(path, kind="orders", statuses={first: first, second: second})
+        booked = [(entry.delta, entry.occurred_at) for entry in await shop.ledger(reference="O1")]
+        assert sorted(booked) == [(-3, april), (-2, march), (2, march), (3, april)]

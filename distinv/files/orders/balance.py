@@ -52,12 +52,18 @@ class Balance:
     """Whether the sales are known to add up, so that none of them repeats another."""
     sold_by: list[Movement] = Factory(list)
     returned_by: list[Movement] = Factory(list)
+    sold_by_time: dict[Key, Counter[int]] = Factory(dict)
+    """The sold units of each level by their time, less the receipts that have cancelled them."""
 
     def add(self, reference: str, parts: Iterable[Part]) -> None:
         """Sort the parts that are in effect into sales, amendments and returns, oldest first."""
         # Seqs of different partitions cannot be compared, so the time comes first.
         for part in sorted(parts, key=lambda part: (part.movement.time_us, part.movement.seq)):
             movement = part.movement
+            if movement.kind in ("sale", "cancellation") and not movement.target:
+                for level in part.units:
+                    sold = self.sold_by_time.setdefault(level, Counter())
+                    sold.subtract(movement.deltas_by_time(level))
             if part.is_out:
                 self.reversible.setdefault(movement.seq, Counter()).update(part.left)
                 if movement.kind == "sale":
@@ -127,17 +133,24 @@ class Balance:
                 if share := min(wanted, units[sku, sold_at]):
                     units[sku, sold_at] -= share
                     wanted -= share
-                    sold_us = self._time_of_sale(seq, (sku, sold_at))
-                    taken.append(
-                        TakeBack(seq, sku, sold_at, share, sold_at, cause, sold_us=sold_us)
-                    )
+                    taken += self._dated(TakeBack(seq, sku, sold_at, share, sold_at, cause))
         return taken
 
-    def _time_of_sale(self, seq: int, level: Key) -> int | None:
-        for sale in self.sold_by:
-            if sale.seq == seq and level in sale.deltas:
-                return min(sale.time_us, sale.occurred_us or sale.time_us)
-        return None
+    def _dated(self, back: TakeBack) -> list[TakeBack]:
+        """Divide units among the times at which they were sold, the latest first."""
+        if back.seq not in self.sales:
+            return [back]
+        sold = self.sold_by_time.get((back.sku, back.location), Counter())
+        parts = []
+        left = back.quantity
+        for time_us in sorted(+sold, reverse=True):
+            if share := min(left, sold[time_us]):
+                sold[time_us] -= share
+                left -= share
+                parts.append(back._replace(quantity=share, sold_us=time_us))
+        if left:
+            parts.append(back._replace(quantity=left))
+        return parts
 
     def take_all(self, units: Counter[Key], cause: Cause) -> list[TakeBack]:
         """Use up reversible units for levels of the file. The goods return to where they left."""

@@ -37,7 +37,7 @@ from distinv.files.booking.senders import Senders
 from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import Balance, Coverage
 from distinv.files.orders.move import Move
-from distinv.files.orders.reversals import Chains, Movement, MovementKind
+from distinv.files.orders.reversals import Chains, DatedLine, Movement, MovementKind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.reasons import RETURNED, meaning_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
@@ -286,9 +286,9 @@ class OrderLedger:
     async def _add_line(self, reference: str, entry: LedgerEntry) -> None:
         """Add an entry to an order. The entries of one sale form a single movement."""
         movements = self._entries.setdefault(reference, [])
+        about = _metadata_of(entry)
         if not movements or not _continues_sale(entry, movements[-1]):
             sender = await self._sender_of(entry)
-            about = _metadata_of(entry)
             is_sale = entry.kind in SALE_ENTRY_KINDS
             movement = _movement(entry.seq, time_us_of(entry.at), about, sender, is_sale=is_sale)
             # An import fulfills only the internal reservations of a sale across partitions.
@@ -296,6 +296,8 @@ class OrderLedger:
             movements.append(movement)
         level = entry.sku, entry.location
         movements[-1].deltas[self._keys.setdefault(level, level)] += entry.delta
+        if about.occurred_at_us != movements[-1].occurred_us:
+            movements[-1].other_times += (DatedLine(level, entry.delta, about.occurred_at_us),)
 
     async def _read_command(self, seq: int) -> list[Movement]:
         """Return a command's sales and reversals, and also read the commands that it reverses."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Literal, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from attrs import Factory, define
 
@@ -16,6 +16,12 @@ from distinv.files.checking.preview import Key
 from distinv.files.orders.quantities import by_sku
 
 MovementKind: TypeAlias = Literal["sale", "return", "cancellation", "undo"]
+
+
+class DatedLine(NamedTuple):
+    level: Key
+    delta: int
+    occurred_us: int | None
 
 
 @define(eq=False)
@@ -38,6 +44,8 @@ class Movement:
     is_signed: bool
     """Whether the note confirms `import_id`. Other programs use keys such as `order:17` too."""
     deltas: Counter[Key] = Factory(Counter)
+    other_times: tuple[DatedLine, ...] = ()
+    """The lines of a sale that did not happen at `occurred_us`, which is the first line's time."""
     is_parcel: bool = False
     """Whether it fulfills a reservation, which can be shipped in several parcels."""
     target: int = 0
@@ -56,6 +64,15 @@ class Movement:
     def incoming(self) -> Counter[Key]:
         """The units that entered the stock."""
         return +self.deltas
+
+    def deltas_by_time(self, level: Key) -> Counter[int]:
+        """Divide the change of a level among the times at which it happened."""
+        others = [line for line in self.other_times if line.level == level]
+        rest = self.deltas[level] - sum(line.delta for line in others)
+        deltas: Counter[int] = Counter()
+        for line in [DatedLine(level, rest, self.occurred_us), *others]:
+            deltas[min(self.time_us, line.occurred_us or self.time_us)] += line.delta
+        return deltas
 
 
 Unclaimed: TypeAlias = dict[Movement, Counter[Key]]
