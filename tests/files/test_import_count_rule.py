@@ -105,14 +105,15 @@ def test_only_the_item_whose_history_is_too_long_is_left(shop, monkeypatch):
 
 @pytest.mark.parametrize("is_stocktake", [False, True])
 @pytest.mark.parametrize("hour", [9, 11])
-def test_undo_is_hindered_only_by_a_count_that_happened_later(shop, hour, is_stocktake):
+def test_undo_moves_stock_unless_a_count_happened_later(shop, hour, is_stocktake):
     report = shop.load("receive", "sku,quantity,occurred_at", f"A,100,{TEN}")
     if is_stocktake:
         shop.record_count(count := shop.open_count(), {"A": 28}, occurred_at=at(hour))
         shop.apply_count(count)
     else:
         shop.count(28, occurred_at=at(hour))
-    assert bool(shop.undo_import(report.import_id).remaining) == (hour == 11)
+    undone = shop.undo_import(report.import_id)
+    assert (bool(undone.changes), undone.remaining) == (hour == 9, ())
     assert shop.stock() == [28]
 
 

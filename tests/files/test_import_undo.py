@@ -324,7 +324,7 @@ def test_only_the_latest_import_of_an_id_is_undone(
         assert stock(shop) == [15, 15, 15]
 
 
-def test_level_that_was_set_or_counted_since_is_left_alone(
+def test_level_that_was_set_or_counted_since_keeps_its_stock(
     shop: InventoryStore, load: Load
 ) -> None:
     wrong = load("receive", DELIVERY)
@@ -335,7 +335,6 @@ def test_level_that_was_set_or_counted_since_is_left_alone(
     fix = shop.set_on_hand("C", 10, force=True).seq
     assert [each.reason.partition(" by ")[2] for each in shop.undo_import(wrong).remaining] == [
         f"import {later}",
-        f"stocktake {count}",
         f"seq {fix}",
     ]
     assert stock(shop) == [15, 11, 10]

@@ -9,7 +9,7 @@ from support.counting_shop import Shop, at
 from support.sweeps import sweep
 from test_import_orders import UNDERSTOOD
 
-from distinv import PermissionDenied
+from distinv import AnswerNeeded, PermissionDenied
 
 RETURNS = "reference,sku,quantity,returned_quantity"
 PLAIN = "reference,sku,quantity"
@@ -207,3 +207,62 @@ def test_undo_import_in_parts_and_its_reversal_count_for_the_references(shop):
     assert [entry.delta for entry in shop.iter_ledger() if entry.reference == own] == [-6, -4]
     shop.reverse(shop.seq)
     assert list(map(deltas, "XYZ")) == [[4, -4], [5, -2, -3, 3], [1, -1, 1]]
+
+
+@pytest.mark.parametrize(("answer", "stock"), [("rest", 20), ("all", 420)])
+def test_undo_import_after_a_count_corrects_only_the_books(shop, answer, stock):
+    rows = PLAIN, "X,A,300", "Y,A,100", "X,B,1"
+    imported = shop.load("receive", *rows)
+    once = books_by_reference(shop, "XY")
+    shop.count(20)
+    assert undo(shop, imported).remaining == ()
+    assert shop.stock("AB") == [20, 30]
+    assert books_by_reference(shop, "XY") == [{}, {}]
+    with pytest.raises(AnswerNeeded, match="later count"):
+        shop.load("receive", *rows)
+    for _ in range(2):
+        assert shop.load("receive", *rows, after_undo=answer).errors == ()
+        assert shop.stock("AB") == [stock, 31]
+        assert books_by_reference(shop, "XY") == once
+
+
+@pytest.mark.parametrize("time", ["", at(9).isoformat()])
+def test_order_that_was_undone_after_a_count_is_not_sold_twice(shop, time):
+    rows = f"{PLAIN},occurred_at", f"1,A,5,{time}"
+    imported = shop.load("orders", *rows)
+    shop.count(20)
+    assert bool(undo(shop, imported).remaining) == (not time)
+    assert shop.load("orders", *rows).errors == ()
+    assert shop.stock() == [20]
+    assert books(shop)["A", "main", "sold"] == -5
+
+
+def test_undated_return_that_was_counted_is_not_restocked_twice(shop):
+    rows = f"{PLAIN},occurred_at", f"1,A,3,{at(9).isoformat()}", "1-R,A,-1,"
+    imported = shop.load("orders", *rows)
+    shop.count(20)
+    undo(shop, imported)
+    assert shop.load("orders", *rows).errors == ()
+    assert shop.stock() == [20]
+
+
+def test_undo_import_after_a_count_of_protocol_3_leaves_the_level(tmp_path, monkeypatch):
+    monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 3)
+    with Shop(tmp_path) as shop:
+        imported = shop.load("receive", PLAIN, "X,A,5")
+        shop.count(20)
+        assert [remainder.quantity for remainder in undo(shop, imported).remaining] == [-5]
+
+
+@pytest.mark.parametrize(
+    ("cells", "is_noted"), [("found,", False), ("returned,", True), (f",{at(9).isoformat()}", True)]
+)
+def test_undo_import_names_opposite_rows_that_stay_in_reports(shop, cells, is_noted):
+    imported = shop.load("adjust", f"{PLAIN},reason,occurred_at", f"X,A,-5,{cells}", "Y,A,5,,")
+    assert any("(items A)" in note for note in undo(shop, imported).notes) == is_noted
+
+
+def test_undo_import_reports_opposite_rows_that_a_later_count_separates(shop):
+    imported = shop.load("adjust", f"{PLAIN},occurred_at", f"X,A,3,{at(9).isoformat()}", "Y,A,-3,")
+    shop.count(30, occurred_at=at(10))
+    assert [remainder.quantity for remainder in undo(shop, imported).remaining] == [3]

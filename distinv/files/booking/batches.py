@@ -55,7 +55,7 @@ from distinv.files.booking.importing import (
 )
 from distinv.files.booking.marks import SPLIT, note_of_import, note_of_unkeyed_row
 from distinv.files.booking.pacing import Pacing
-from distinv.files.booking.reimport import without_booked
+from distinv.files.booking.reimport import rebook, without_booked
 from distinv.files.booking.tally import WITH_A_TOTAL
 from distinv.files.checking.names import Problem
 from distinv.files.checking.preview import Key, key_of
@@ -208,8 +208,8 @@ class BatchImport(Import):
     def _chunks(self) -> Iterator[list[ImportRow]]:
         """Split the rows by count and size. The same rows always give the same chunks."""
         rows = self._rows()
-        if self._booked:  # An undo has left a part of this file booked.
-            rows = without_booked(rows, self._booked, self.tally)
+        if self._booked.changes:  # An undo has left a part of this file booked.
+            rows = without_booked(rows, self._booked.changes, self.tally)
         # Counts of one item must be added up, so those of a stocktake form a single command.
         may_split = self.kind.count is None
         chunk: list[ImportRow] = []
@@ -277,6 +277,8 @@ class BatchImport(Import):
         if LAYOUT_SKU in self._names.items and not self._backend.is_partitioned:
             await suspend_ownership(self._backend, self._spool)
         await self._create_locations()
+        if not self.is_stopped:
+            self._table.notes.extend(await rebook(self._backend, self._booked))
         in_flight: deque[_InFlight] = deque()
         pacing = Pacing(self._backend)
         is_first = True

@@ -22,17 +22,20 @@ from distinv.api.history.reading import (
     command_pages,
     latest_seq,
 )
-from distinv.files.booking.import_run import ItemChange, Movement, PointChange, Reset, Run
+from distinv.files.booking.import_run import ItemChange, Movement, PointChange, Posting, Reset, Run
 from distinv.files.booking.lookalikes import Outline, origin_of
 from distinv.files.booking.marks import (
+    COUNTED_SINCE,
+    ORDER_KEY,
     SPLIT,
     BatchId,
     batch_of,
     import_undone_by,
     undone_key,
 )
+from distinv.inventory.protocol.causes import cause_of
 from distinv.inventory.protocol.outcomes import CountRow, CountState, ItemRow
-from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.protocol.rules import GRACE_US, LIMITS
 
 _RECENT_IDS = 5
 
@@ -221,6 +224,8 @@ class ImportHistory:
         run.batches.add(batch.number)
         run.time_us = command.time_us
         run.actor = command.actor
+        if command.key.startswith(ORDER_KEY) or _is_numbered_sale(batch, command):
+            run.has_orders = True
         # Other programs use keys such as `order:1234` too, but an import counts from the start.
         if batch.is_marked or self._after or batch.number in ("0", "1"):
             run.is_certain = True
@@ -268,6 +273,15 @@ class ImportHistory:
                 movement = self.run.movements[batch.seq]
                 if not movement.booked[level] and not movement.moved[level]:
                     self.run.offsetting[level, effect.about.reference] += line.delta
+                    postings = self.run.offsetting_postings.setdefault(level, Counter())
+                    cause = cause_of(effect.kind_name, effect.reason, is_decrease=line.delta < 0)
+                    postings[Posting(self._time_of(effect), cause)] += line.delta
+
+    def _time_of(self, effect: PastEffect) -> int:
+        """Return the time at which an effect of the current command happened."""
+        if isinstance(effect.about.occurred, int):
+            return min(effect.about.occurred, self._time_us)
+        return self._time_us
 
     def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
         """Forget a run of unmarked, numbered sales once the real import moves stock.
@@ -312,11 +326,11 @@ class ImportHistory:
         if seq not in run.movements:
             run.movements[seq] = Movement(seq, booked_seq)
         movement = run.movements[seq]
-        time_us = self._time_us
+        time_us = self._time_of(effect)
+        if effect.is_operation and time_us > self._time_us - GRACE_US:
+            movement.is_back_dated = False
         if not movement.is_batch:
             time_us = 0  # Restoring a batch moves no goods, so a count of any time replaces it.
-        elif isinstance(effect.about.occurred, int):
-            time_us = min(effect.about.occurred, time_us)
         for line in effect.lines:
             level = line.sku, line.location
             movement.moved[level] += line.delta
@@ -356,7 +370,12 @@ class ImportHistory:
             import_id = None if batch is None else batch.import_id
             time_us = effect.counted_us
             reset = Reset(
-                seq, seq, is_count=time_us is not None, time_us=time_us, import_id=import_id
+                seq,
+                seq,
+                is_count=time_us is not None,
+                time_us=time_us,
+                import_id=import_id,
+                absorbs_corrections=time_us is not None and effect.has_reversible_counts,
             )
             for line in effect.lines:
                 self.run.add_reset((line.sku, line.location), reset)
@@ -382,7 +401,12 @@ class ImportHistory:
         for applied in effect.lines:  # Only `APPLY_COUNT` has lines.
             if counted := recorded.get(applied.sku):
                 reset = Reset(
-                    seq, counted.seq, is_count=True, time_us=counted.time_us, stocktake=count.id
+                    seq,
+                    counted.seq,
+                    is_count=True,
+                    time_us=counted.time_us,
+                    stocktake=count.id,
+                    absorbs_corrections=effect.has_reversible_counts,
                 )
                 run.add_reset((applied.sku, applied.location), reset)
         if count.state == CountState.DISCARDED:
@@ -399,6 +423,8 @@ class ImportHistory:
         for line in effect.lines:
             if resets := run.resets.get((line.sku, line.location)):
                 resets[:] = [reset for reset in resets if reset.seq != effect.reverses]
+        if effect.reverses in run.absorbed:
+            self._read_rebooking(effect)
         # A return of the goods that left in an exchange does not concern the import.
         is_replacement = effect.reverses in run.exchanges and all(
             line.delta >= 0 for line in effect.lines
@@ -411,7 +437,20 @@ class ImportHistory:
                 _update_done(movement, effect)
         elif movement is not None:
             run.reversals.add(seq)
+            if seq == self.last_undo and effect.about.note == COUNTED_SINCE:
+                owed = movement.owed()
+                absorbed = run.absorbed.setdefault(seq, Counter())
+                for line in effect.lines:
+                    level = line.sku, line.location
+                    absorbed[level] += owed.get(level, 0)
             _update_done(movement, effect)
+
+    def _read_rebooking(self, reversal: PastEffect) -> None:
+        """Record that changes which the undo had only taken off the books are booked again."""
+        for line in reversal.lines:
+            self.run.absorbed[reversal.reverses][line.sku, line.location] += line.delta
+        if reversal.completes_reversal:
+            del self.run.absorbed[reversal.reverses]
 
     def unit_of(self, sku: str) -> tuple[str, int] | None:
         """Return an item's unit and scale at this point of the history, if they are known."""

@@ -40,6 +40,8 @@ class Movement:
     """The time at which the last change of each level happened."""
     own_sales: dict[Key, Counter[int]] = Factory(dict)
     """If the command returns goods that the same import sold, their units by level and sale."""
+    is_back_dated: bool = True
+    """Whether each operation states an earlier time, which it would also have if imported again."""
 
     def left(self, level: Key) -> int:
         """Return the number of booked units that can still be reversed."""
@@ -76,6 +78,8 @@ class Reset(NamedTuple):
     """The time of a physical count, which does not replace what happened later."""
     import_id: str | None = None
     stocktake: int | None = None
+    absorbs_corrections: bool = False
+    """Whether the stock stays if an earlier entry is corrected, as for counts since protocol 4."""
 
     @property
     def name(self) -> Message:
@@ -85,6 +89,13 @@ class Reset(NamedTuple):
         if self.import_id is not None:
             return Message("import {import_id}", import_id=self.import_id)
         return Message("seq {seq}", seq=self.read_seq)
+
+
+class Posting(NamedTuple):
+    """The place of an adjustment in a report by event date."""
+
+    time_us: int
+    cause: str
 
 
 class ItemChange(NamedTuple):
@@ -131,6 +142,11 @@ class Run:
         """The movements by seq."""
         self.offsetting: Counter[tuple[Key, str]] = Counter()
         """Remaining adjustments that cancel out within a batch, by level and reference."""
+        self.offsetting_postings: dict[Key, Counter[Posting]] = {}
+        """The units of those adjustments as the import booked them. An undo cannot change these."""
+        self.has_orders = False
+        self.absorbed: dict[int, Counter[Key]] = {}
+        """The changes that the undo made only in the books, by seq; see `COUNTED_SINCE`."""
         self.reversals: set[int] = set()
         """Seqs of the commands that have reversed a movement, including those of the undo."""
         self.exchanges: set[int] = set()
@@ -196,15 +212,34 @@ class Run:
             return
         resets.append(reset)
         if len(resets) > _RESETS_MAX:
-            del resets[0]
+            forgotten = resets.pop(0)
+            absorbs = forgotten.absorbs_corrections and resets[0].absorbs_corrections
             # The next reset stands in for the forgotten one, so no reversal or undo may match it.
-            resets[0] = resets[0]._replace(seq=0, is_count=True)
+            resets[0] = resets[0]._replace(seq=0, is_count=True, absorbs_corrections=absorbs)
 
     def reset_of(self, movement: Movement, level: Key) -> Reset | None:
         """Return the last reset that has replaced a level's quantity, and with it the movement.
 
-        Reversing such a movement would correct the mistake a second time.
+        Taking such a movement off the stock would correct the mistake a second time.
         """
+        return next(self._resets_after(movement, level), None)
+
+    def is_correctable(self, movement: Movement, level: Key) -> bool:
+        """Return whether counts have replaced a movement, and an undo can take it off the books."""
+        resets = list(self._resets_after(movement, level))
+        if not resets or not movement.is_batch:
+            return False
+        if not all(reset.absorbs_corrections for reset in resets):
+            return False
+        if not self.has_orders:
+            return True
+        if movement.done.get(level):
+            return False  # A later file would book the returns that stay a second time.
+        # Any later file may list the order again. Only its time keeps it off the counted stock.
+        counted_us = max(reset.time_us or 0 for reset in resets)
+        return movement.is_back_dated and movement.times_us[level] < counted_us
+
+    def _resets_after(self, movement: Movement, level: Key) -> Iterator[Reset]:
         for reset in reversed(self.resets[level]):
             if reset.read_seq <= movement.booked_seq:
                 continue
@@ -215,5 +250,4 @@ class Run:
                 or reset.stocktake in self.discarded_stocktakes
             )
             if reset.is_count or not is_withdrawn:
-                return reset
-        return None
+                yield reset

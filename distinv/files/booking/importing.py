@@ -19,7 +19,7 @@ from distinv.api.backend import Backend
 from distinv.api.open_orders import Obstacle
 from distinv.api.query_builders import UnknownNames
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
-from distinv.files.booking.reimport import has_begun, id_after_undos, still_booked
+from distinv.files.booking.reimport import StillBooked, has_begun, id_after_undos, still_booked
 from distinv.files.booking.rejected_lines import write_rejected
 from distinv.files.booking.tally import ERRORS_KEPT, Tally
 from distinv.files.checking.false_items import check_line_numbers, final_sum
@@ -88,7 +88,7 @@ class Import(ABC):
         self._spool = Spool()
         self._is_rerun = False
         """Whether an earlier run already applied some of the batches."""
-        self._booked: Mapping[Key, int] = {}
+        self._booked = StillBooked()
         """Changes that the undo of an earlier import has left, and that are not repeated."""
         # A rerun recognizes a reordered batch in the history, which needs a single cluster.
         self._may_reorder = kind.name == "adjust" and not backend.is_partitioned

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from distinv._util.messages import Message
-from distinv.api import query_builders
+from distinv._util.messages import Message, text_of
+from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
-from distinv.errors import OutcomeUnknown
+from distinv.errors import NotFound, OutcomeUnknown, PermissionDenied, Rejected
 from distinv.files.booking.import_history import ImportHistory
 from distinv.files.booking.marks import undo_reference, undone_key
 from distinv.files.booking.senders import Senders
@@ -70,27 +71,59 @@ async def was_used(backend: Backend, key: str) -> bool:
         return True
 
 
+class StillBooked(NamedTuple):
+    """The part of undone imports that their undos did not take off the stock."""
+
+    changes: Mapping[Key, int] = {}
+    corrections: Sequence[int] = ()
+    """Seqs of the commands that took some of these changes off the books, after a count."""
+
+
 async def still_booked(
     backend: Backend, undone: Sequence[str], after_undo: str | None
-) -> dict[Key, int]:
+) -> StillBooked:
     """Return the changes by the undone imports that the next import must not repeat.
 
     Raises AnswerNeeded if there are any, unless `after_undo` says how to treat them.
     """
     if after_undo == "all":  # The user wants the whole file booked again.
-        return {}
+        return StillBooked()
+    corrections = []
     left: Counter[Key] = Counter()
     for import_id in undone:
         history = ImportHistory(import_id)
         await history.catch_up(backend)
         left.subtract(history.run.owed())  # The undo owes the opposite of what is still booked.
+        for seq, absorbed in history.run.absorbed.items():
+            left.subtract(absorbed)
+            corrections.append(seq)
     changes = {level: change for level, change in left.items() if change}
     if changes and after_undo is None:
-        raise asking(_after_undo_question(changes))
-    return changes
+        raise asking(_after_undo_question(changes, is_counted=bool(corrections)))
+    return StillBooked(changes, corrections)
 
 
-def _after_undo_question(changes: Mapping[Key, int]) -> Question:
+async def rebook(backend: Backend, booked: StillBooked) -> list[str]:
+    """Put counted changes back into the books, before their count. Return notes on failures.
+
+    Importing their rows instead would add them to a stock that already contains them.
+    """
+    notes: list[str] = []
+    for seq in booked.corrections:
+        try:
+            await backend.send(calls.reverse(seq, reason="correction"), None)
+        except (NotFound, PermissionDenied, Rejected) as error:
+            note = Message(
+                "the stock is right, but reports lack some rows until seq {seq} is reversed: "
+                "{problem}",
+                seq=seq,
+                problem=text_of(error),
+            )
+            notes.append(note)
+    return notes
+
+
+def _after_undo_question(changes: Mapping[Key, int], *, is_counted: bool) -> Question:
     """Ask whether to repeat the changes that an undo has left booked, and show one of them."""
     sku, location = min(changes)
     text = Message(
@@ -102,6 +135,8 @@ def _after_undo_question(changes: Mapping[Key, int]) -> Question:
     )
     if len(changes) > 1:
         text = Message("{example} ({count} levels in all)", example=text, count=len(changes))
+    if is_counted:
+        text = Message("{problem}, or is part of a later count", problem=text)
     answers = (
         answer(Message("book only what is not booked any more"), after_undo="rest"),
         answer(Message("book the whole file again"), after_undo="all"),

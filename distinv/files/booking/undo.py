@@ -55,7 +55,7 @@ from distinv.model import MAIN, Line, UndoReport
 _BATCH_ITEMS = 50
 """Maximum number of items per command."""
 
-_SEQS_SHOWN = 10
+_VALUES_SHOWN = 10
 _ROUNDS_MAX = 100
 """Limit for undoing returns, in case a level has a gram left and a ton was returned."""
 
@@ -208,18 +208,28 @@ class _Undo:
         for group in in_parts(levels, lambda level: 1, BATCH_ROWS):
             with suppress(PermissionDenied, Rejected):  # The stock is right without this step.
                 await self._apply(partial(self._levels.plan_offsetting, group))
+        postings = self._history.run.offsetting_postings
+        if skus := {sku for (sku, _), units in postings.items() if any(units.values())}:
+            note = Message(
+                "rows that cancel out cannot be reversed, so reports still show them under their "
+                "dates and reasons (items {skus})",
+                skus=_listed(sorted(skus)),
+            )
+            self._notes.append(note)
 
     async def _reverse_all_but_own_returns(self) -> None:
         movements = self._history.run.movements.values()
         await self._reverse([movement for movement in movements if not movement.own_sales])
 
     async def _reverse(self, movements: Sequence[Movement]) -> None:
-        groups = in_parts(movements, lambda movement: len(movement.moved), BATCH_ROWS)
+        groups = list(in_parts(movements, lambda movement: len(movement.moved), BATCH_ROWS))
         # Increases come first, because a decrease in another group may need their units.
         steps = list(product((+1, 0, -1), groups))
         for done, (sign, group) in enumerate(steps):
             report(Message("undoing the import"), done, len(steps))
             await self._apply(partial(self._levels.plan, group, sign))
+        for sign, group in product((+1, -1), groups):
+            await self._apply(partial(self._levels.plan_counted, group, sign))
 
     async def _undo_items(self) -> None:
         """Revert the items. That leaves no ledger entry, so a fixed key records the undo first."""
@@ -361,7 +371,7 @@ class _Undo:
         return items[0] if items else None
 
 
-def _listed(seqs: Sequence[int]) -> str:
-    """List only the first seqs for a note, because another program may have sent thousands."""
-    shown = ", ".join(map(str, seqs[:_SEQS_SHOWN]))
-    return shown if len(seqs) <= _SEQS_SHOWN else f"{shown}, ..."
+def _listed(values: Sequence[int | str]) -> str:
+    """List only the first seqs or SKUs for a note, because there may be thousands."""
+    shown = ", ".join(map(str, values[:_VALUES_SHOWN]))
+    return shown if len(values) <= _VALUES_SHOWN else f"{shown}, ..."

@@ -17,6 +17,7 @@ from distinv.api.backend import Backend
 from distinv.errors import InsufficientStock, Rejected
 from distinv.files.booking.batches import BATCH_ROWS
 from distinv.files.booking.import_run import Movement, Run
+from distinv.files.booking.marks import COUNTED_SINCE
 from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation, ReverseLines
 from distinv.inventory.protocol.outcomes import LevelRow
@@ -55,21 +56,48 @@ class LevelUndo:
         keys = dict.fromkeys(key for changes in owed for key in changes if key not in self._blocked)
         levels = await self._reversible_levels(keys)
         room = {key: self._room(level, sign) for key, level in levels.items()}
-        operations = []
-        lines_left = self._lines_max
+        planned = []
         for movement, changes in zip(group, owed, strict=True):
             feasible = self._feasible(movement, changes, levels, room)
+            planned.append((movement, feasible))
             if self._dry_run:
-                self._assume(movement, feasible)
-            elif feasible and lines_left:
-                lines = tuple(islice(self._lines(movement, feasible), lines_left))
-                operations.append(ReverseLines(movement.seq, lines, about=self._about))
+                self.planned.update(feasible)
+        return self._reversals(planned, self._about)
+
+    async def plan_counted(self, group: Sequence[Movement], sign: int) -> Sequence[Operation]:
+        """Plan the corrections of what a later count has replaced. They need and move no stock."""
+        owed = [
+            (movement, key, change)
+            for movement in group
+            for key, change in _owed_with_sign(movement, sign).items()
+            if key not in self._blocked and self._run.is_correctable(movement, key)
+        ]
+        levels = await self._reversible_levels({key for _, key, _ in owed})
+        feasible: defaultdict[int, dict[Key, int]] = defaultdict(dict)
+        for movement, key, change in owed:
+            # The ledger shows the units before it cancels them, and must not overflow.
+            if key in levels and movement.left(key) <= self._room(levels[key], +1):
+                feasible[movement.seq][key] = change
+        planned = [(movement, feasible[movement.seq]) for movement in group]
+        return self._reversals(planned, replace(self._about, note=COUNTED_SINCE))
+
+    def _reversals(
+        self, planned: Sequence[tuple[Movement, Mapping[Key, int]]], about: Metadata
+    ) -> Sequence[Operation]:
+        """Return the reversals for as many of the planned changes as fit into one command."""
+        operations = []
+        lines_left = self._lines_max
+        for movement, changes in planned:
+            if self._dry_run:
+                self._assume(movement, changes)
+            elif changes and lines_left:
+                lines = tuple(islice(self._lines(movement, changes), lines_left))
+                operations.append(ReverseLines(movement.seq, lines, about=about))
                 lines_left -= len(lines) or 1
         return operations
 
     def _assume(self, movement: Movement, changes: Mapping[Key, int]) -> None:
-        """Continue a dry run as if a reversal had made these changes."""
-        self.planned.update(changes)
+        """Continue a dry run as if a reversal had booked these changes."""
         owed = movement.owed()
         for key, change in changes.items():
             is_complete = change == owed.get(key, 0)
@@ -231,6 +259,10 @@ class LevelUndo:
                 # A count absorbed one row, but the servers reverse only the sum of all rows.
                 if owed[key] and movement.booked.get(key) == 0:
                     reasons[key] = Message("rows on both sides of a count cancel out")
+        for key in self._run.offsetting_postings:
+            if units := self._offsetting_after_count(key):
+                owed[key] -= units
+                reasons[key] = Message("rows on both sides of a count cancel out")
         for key, obstacle in self._obstacles.items():
             if not owed[key]:
                 continue  # A later plan got past the obstacle.
@@ -240,6 +272,15 @@ class LevelUndo:
                 reasons[key] = _shortage_reason(missing=-owed[key], reserved=obstacle)
         reasons.update(self._blocked)
         return [Remainder(*key, owed[key], reason) for key, reason in reasons.items()]
+
+    def _offsetting_after_count(self, key: Key) -> int:
+        """Return the units that rows no longer cancel, as a count was later dated between them."""
+        resets = self._run.resets[key]
+        if not resets or not all(reset.is_count for reset in resets):
+            return 0
+        counted_us = max(reset.time_us or 0 for reset in resets)
+        postings = self._run.offsetting_postings[key]
+        return sum(units for posting, units in postings.items() if posting.time_us > counted_us)
 
 
 def _owed_with_sign(movement: Movement, sign: int) -> dict[Key, int]:
