@@ -26,14 +26,13 @@ from typing import NamedTuple
 from attrs import frozen
 
 from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.names import ORDER_KEY as ORDER_KEY
 from distinv.api.history.names import UNDO_REFERENCE, Kind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.rules import LIMITS
 
 _SHARE_KEY = "distinv:share:"
 """Start of the key that replaces a command's own in all but the last of its partitions."""
-ORDER_KEY = "import-order/"
-"""Start of the key of each command of an `orders` import. Only the note names the import."""
 COUNTED_SINCE = "counted since"
 """The note of an undo's reversals that move no stock, because a later count has replaced it."""
 SPLIT = "split"
