@@ -116,6 +116,13 @@ def test_all_servers_are_replaced_under_load(run: Run) -> None:
 
 
 @pytest.mark.slow
+def test_books_benchmark_compares_each_export_with_the_ledger(run: Run) -> None:
+    jobs = run("books", "--orders", "50")["books"]["versions"]["distinv"]
+    assert jobs["the whole ledger"]["ledgers"]["median"] == 1
+    assert "report of the year by event" in jobs
+
+
+@pytest.mark.slow
 def test_till_sells_during_a_job_of_the_back_office(run: Run) -> None:
     found = run("busy-day", "--levels", "2000", "--jobs", "close-shop")["busy_day"]
     job = found["versions"]["distinv"]["jobs"]["close-shop"]
