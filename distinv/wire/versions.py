@@ -60,6 +60,7 @@ class Since:
     ROW_CHECKSUMS = 4
     LANDMARKS = 5  # The reversal of a count skips the ordinary movements that followed it.
     INHERITANCE_INDEX = 5  # The store lists reversals under the references that they inherit.
+    HEIR_INDEX = INHERITANCE_INDEX  # The name in release 0.5.
     EARLIEST_SHELF = 5  # A stocktake line has the time of its earliest shelf, not of its first.
     STAGED_REMOVAL = 5  # Removing a large archived command takes several steps.
     TRUSTED_SIGNALS = 5  # Stock signals are checked only where a command can have changed them.
