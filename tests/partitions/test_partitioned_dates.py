@@ -160,3 +160,15 @@ async def test_imported_cancellation_has_the_time_of_each_line(
             await shop.import_file(path, kind="orders", statuses={first: first, second: second})
         booked = [(entry.delta, entry.occurred_at) for entry in await shop.ledger(reference="O1")]
         assert sorted(booked) == [(-3, april), (-2, march), (2, march), (3, april)]
+
+
+@pytest.mark.parametrize("reason", ["Damaged", "returned"])
+async def test_reason_of_an_imported_return_leaves_its_sale(tmp_path: Path, reason: str) -> None:
+    path = tmp_path / "orders.csv"
+    lines = "".join(f"O1,{sku},5,2,{reason}\n" for sku in SKUS)
+    path.write_text(f"reference,sku,quantity,returned_quantity,reason\n{lines}")
+    async with stocked() as (shop, _):
+        assert not (await shop.import_file(path, kind="orders")).errors
+        await shop.export(path, what="report")
+    rows = path.read_text().splitlines()[1:]
+    assert rows == [f'"{sku}","","each",0,10,5,2,0,0,0,7' for sku in SKUS]
