@@ -12,6 +12,7 @@ from typing import Any, Literal, TypeAlias
 
 from attrs import asdict, evolve, field, fields_dict, frozen
 
+from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, check_text
 from distinv._util.messages import Message, text_of
 from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidRequest, StorageError
@@ -174,7 +175,9 @@ class Layout:
     def load(cls, path: str | os.PathLike[str]) -> Layout:
         """Read a TOML file. Raises InvalidRequest if it is unreadable or invalid."""
         try:
-            data = Path(path).read_bytes()
+            with Path(path).open("rb") as file:
+                data = file.read(SIZE_MAX + 1)
+            check_limits(size=len(data))
             is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
             return cls.from_toml(data.decode("utf-16" if is_utf16 else "utf-8"))
         except OSError as error:
@@ -206,15 +209,17 @@ class Layout:
         """Parse the text of a layout file. Raises InvalidRequest."""
         import tomllib
 
+        check_text(text)
         try:
-            return cls.from_dict(tomllib.loads(text.removeprefix("\ufeff")))
-        except (tomllib.TOMLDecodeError, RecursionError) as error:
+            settings = tomllib.loads(text.removeprefix("\ufeff"))
+        except ValueError as error:  # An overlong number is no TOMLDecodeError.
             raise InvalidRequest(
                 Message(
                     'invalid TOML: {cause}; write each entry once, as in "Item no." = "sku"',
                     cause=str(error),
                 )
             ) from None
+        return cls.from_dict(settings)
 
     def to_toml(self) -> str:
         """Return the text of a layout file."""
@@ -234,6 +239,7 @@ class Layout:
         """Build a layout from parsed TOML or JSON. Raises InvalidRequest."""
         import msgspec
 
+        check_settings(settings)
         try:
             for name in ("columns", "statuses"):
                 _check_table(name, msgspec.convert(settings, dict).get(name))

@@ -13,6 +13,7 @@ import msgspec
 from starlette.responses import Response
 
 from distinv._util import platforms
+from distinv._util.layout_limits import check_text
 from distinv._util.messages import FOR_EXCEL, translate
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import asking, respelled, respelled_report
@@ -99,9 +100,10 @@ def _layout_of(text: str) -> Layout:
     """Parse JSON or TOML. A path is never accepted, because it would expose the server's files."""
     try:
         if text.lstrip().startswith("{"):
+            check_text(text)
             return Layout.from_dict(msgspec.json.decode(text))
         return Layout.from_toml(text)
-    except (InvalidRequest, msgspec.DecodeError, RecursionError) as error:
+    except (InvalidRequest, msgspec.DecodeError) as error:
         raise InvalidRequest(f"`layout` must be the text of a layout: {error}") from None
 
 
@@ -147,11 +149,11 @@ async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportR
     Rejected lines do not cause an error status, so check the report's `outcome`.
     """
     kind = _one_of(call.name, "items", "receive", "adjust", "set", "orders", "count")
+    # Parse and store nothing until a server has accepted the credential.
+    await call.client.list_locations()
     arguments = query.arguments()
     try:
         with temporary_path(f"file.{query.format or 'csv'}") as path:
-            # Store nothing until a server has accepted the credential.
-            await call.client.list_locations()
             await _store(file, path)
             report = await call.client.import_file(
                 path, kind=kind, import_id=call.idempotency_key, **arguments

@@ -328,3 +328,14 @@ async def test_example_nginx_config_works(tmp_path, prefix, changes):
             assert (await web.put("/items/A%2F%2FB", json={}, headers=seen)).status_code == 412
             large = b"sku,quantity\nMUG,1\n" + (b"," * 1_000 + b"\n") * 1_100
             assert (await web.post("/imports/receive", content=large)).json()["applied"] == 1
+
+
+@in_virtual_time
+async def test_layout_is_not_parsed_for_a_credential_of_another_cluster(monkeypatch):
+    parsed = []
+    monkeypatch.setattr("distinv.web.files._layout_of", parsed.append)
+    async with shop() as app, app.router.lifespan_context(app):
+        for key, expected in (new_key(), []), (KEY, ["text"]):
+            call = Caller(app, authorization=f"Bearer {token(key)}")
+            await call("POST", "/imports/set?dry_run=true&layout=text", body=b"sku,on_hand\n")
+            assert parsed == expected
