@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import time
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 
 _FOLDERS = ("/usr/share/zoneinfo", "/usr/share/lib/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo")
@@ -64,3 +64,12 @@ def zone_name_of(at: datetime) -> str:
     if isinstance(at.tzinfo, timezone) and at.tzname() != "UTC" and at.tzname() in time.tzname:
         return local_zone_name()
     return getattr(at.tzinfo, "key", None) or at.tzname() or f"UTC{at:%z}"
+
+
+def local_offsets() -> dict[str, timedelta]:
+    """Return the offset from UTC for each abbreviation of the local zone, in upper case."""
+    standard, summer = time.tzname
+    return {
+        summer.upper(): timedelta(seconds=-time.altzone),
+        standard.upper(): timedelta(seconds=-time.timezone),
+    }

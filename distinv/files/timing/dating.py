@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, time
-from time import tzname
 
 from distinv._util.messages import Message, text_of
 from distinv._util.times import DAY_END as LAST_INSTANT
 from distinv._util.times import UnclearTime, parse_time
+from distinv._util.zones import local_offsets
 from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
 from distinv.files.questions import asking
@@ -113,7 +113,7 @@ def _instant_of(text: str, choice: Choice) -> datetime:
         raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
     if written.clock is None:  # Among cells with times, this is how a workbook gives midnight.
         return parse_time(str(written.day), LAST_INSTANT if choice.use == DAY_END else time.min)
-    if written.clock.zone_name in ("", *tzname):
+    if not written.clock.zone_name or written.clock.zone_name in local_offsets():
         with suppress(UnclearTime):
             return parse_time(f"{written.day} {written.clock.time}")
     raise InvalidRequest(

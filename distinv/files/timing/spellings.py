@@ -8,6 +8,7 @@ from datetime import date, datetime, time, timedelta
 from functools import lru_cache
 from typing import NamedTuple
 
+from distinv._util.zones import local_offsets
 from distinv.config import SECOND
 from distinv.files.reading.cell_formats import clean, is_blank
 from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST
@@ -16,7 +17,7 @@ CELL_CHARS_MAX = 60
 """A longer cell is prose, even if it mentions a date."""
 _CLOCK = re.compile(
     r"""(?:^|[ T]) (?P<hour>\d\d?) [:.h] (?P<minute>\d\d) (?:[:.] (?P<second>\d\d(?:[.,]\d+)?))?
-    \s* (?:(?P<half>[ap])\.?m\.?|uhr|h)?
+    \s* (?:(?P<half>[ap])\.?m\.?|uhr|h\b)?
     \s* (?P<zone>[a-z]{1,5})? (?P<offset>[+-]\d\d(?::?\d\d)?)? $""",
     re.VERBOSE | re.IGNORECASE,
 )
@@ -138,7 +139,7 @@ def _clock_of(found: re.Match[str]) -> Clock | None:
         if found["half"] in "pP":
             hour += 12
     zone_name = (found["zone"] or "").upper()
-    offset = found["offset"] or _OFFSETS.get(zone_name, "")
+    offset = found["offset"] or _offset_of(zone_name)
     if offset:
         zone_name = ""
     second = found["second"]
@@ -147,6 +148,17 @@ def _clock_of(found: re.Match[str]) -> Clock | None:
     except ValueError:
         return None
     return Clock(clock, SECOND if second else 60 * SECOND, zone_name)
+
+
+def _offset_of(zone_name: str) -> str:
+    """Return the offset of a well-known zone, or "" if the name needs the local zone's rules."""
+    offset = _OFFSETS.get(zone_name, "")
+    if offset in ("", "Z"):
+        return offset
+    local = local_offsets().get(zone_name)
+    if local is not None and local != timedelta(hours=int(offset)):
+        return ""  # In Manila, PST is the local zone, and not that of California.
+    return offset
 
 
 @lru_cache(maxsize=4096)
