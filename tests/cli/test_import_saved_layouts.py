@@ -277,3 +277,14 @@ def test_remembered_job_keeps_accepting_days_without_a_sku(run):
     assert "--status 'Teil: (empty)=skip'" in run(custom.format(2), job).err
     assert run(custom.format(2), f"{job} --status 'Teil: (empty)=skip'").status == 0
     assert run(custom.format(3), job).status == 0
+
+
+@pytest.mark.parametrize("typed", [(), ("y",)])
+@pytest.mark.parametrize(
+    "options", ["", "--remember acme --map Qty=quantity", "--remember acme --decimal ,"]
+)
+def test_empty_file_succeeds_and_leaves_the_layout_alone(run, store, options, typed):
+    for quantity in 1, 2:
+        assert run("", f"receive {options}", *typed).status == 0
+        assert run(f"Code,Qty\nMUG,{quantity}\n", f"receive {options}", *typed).status == 0
+    assert mugs(store) == 103

@@ -16,6 +16,8 @@ from distinv import InventoryStore
     [
         ("file.csv", "order,sku,location,quantity\n"),
         ("file.csv", "order,sku,quantity\n,,\n,Total,0\n"),
+        ("file.csv", ""),
+        ("file.csv", "\n \n"),
         ("file.jsonl", ""),
         ("file.json", "[]"),
         ("file.json", '{"items": []}'),

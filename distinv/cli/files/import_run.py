@@ -201,6 +201,8 @@ def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportRep
 
 def _save(report: ImportReport, path: Path) -> None:
     assert report.layout is not None
+    if not report.layout.columns and report.layout.format != "json":
+        return  # The file was empty, so the next one would not fit its layout.
     try:
         save_layout(report.layout, path)
         say(f"note: saved the layout in {path}", to=sys.stderr)

@@ -15,6 +15,7 @@ from attrs import frozen
 
 from distinv._util.messages import Message, text_of
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.parsing.binary import reject_binary
 from distinv.files.questions import answer, asking
 from distinv.model import Question
 
@@ -137,6 +138,7 @@ def inspect_file(path: Path, purpose: str, encoding: str | None, *, guess: bool 
         raise _cannot_read(path, error.strerror) from None
     except ValueError as error:  # The name may contain a NUL or a lone surrogate.
         raise _cannot_read(path, text_of(error)) from None
+    reject_binary(path, start[:_START_BYTES], encoding or "utf-8")
     note = ""
     if not_utf8:
         encoding, note = legacy_encoding(not_utf8.sample, None, start=start, guess=guess)

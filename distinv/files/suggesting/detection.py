@@ -48,6 +48,9 @@ def open_table(
         opening.finish_opening(table, path, content, "")
     else:
         sources = opening.candidates_of(path, content, options)
+        if all(next(rows(0, 0), None) is None for rows in sources.values()):
+            opening.finish_opening(table, path, content, "")
+            return table  # The export of a quiet day may lack even the headings.
         table = find_heading_row(sources, table)
         sheet_or_separator = next(name for name, rows in sources.items() if rows is table.source)
         opening.finish_opening(table, path, content, sheet_or_separator)

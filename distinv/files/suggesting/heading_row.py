@@ -51,7 +51,7 @@ def find_heading_row(sources: Mapping[str, Rows], blank: GuessedTable) -> Guesse
     listed = blank.options.columns
     if not isinstance(listed, Sequence) and (table := _by_known_headings(sources, blank)):
         return table
-    source, first_row = _widest_first_row(sources, blank)
+    source, first_row = _widest_first_row(sources)
     if isinstance(listed, Sequence):
         return _by_listed_roles(listed, source, blank)
     if _is_lone_barcode(first_row):  # A scanner writes no headings.
@@ -194,21 +194,15 @@ def _with_line_number(error: InvalidRequest, line: int) -> InvalidRequest:
 # --- no headings ------------------------------------------------------------------------------
 
 
-def _widest_first_row(sources: Mapping[str, Rows], blank: Table) -> tuple[Rows, CellRow]:
+def _widest_first_row(sources: Mapping[str, Rows]) -> tuple[Rows, CellRow]:
     """Return the source whose first row has the most cells, and that row.
 
-    Without headings, only this shows the right separator. Raises InvalidRequest for an empty file.
+    Without headings, only this shows the right separator.
     """
     first_rows = {}
     for name, source in sources.items():
         if (row := next(source(0, 0), None)) is not None:
             first_rows[name] = row
-    if not first_rows:
-        text = Message(
-            "the file is empty; it must start with the headings {headings}",
-            headings=",".join(blank.wanted.needed),
-        )
-        raise InvalidRequest(text)
     widest = max(first_rows, key=lambda name: len(first_rows[name].cells))
     return sources[widest], first_rows[widest]
 
