@@ -288,3 +288,21 @@ def test_empty_file_succeeds_and_leaves_the_layout_alone(run, store, options, ty
         assert run("", f"receive {options}", *typed).status == 0
         assert run(f"Code,Qty\nMUG,{quantity}\n", f"receive {options}", *typed).status == 0
     assert mugs(store) == 103
+
+
+LOYVERSE = "Handle,SKU,Name,Sold by weight,Track stock,In stock [{}]\nm,MUG,Mug,N,Y,{}\n"
+SQUARE = "Token,Item Name,Variation Name,SKU,Current Quantity {}\nt,Mug,Regular,MUG,{}\n"
+
+
+@pytest.mark.parametrize("text", [LOYVERSE, SQUARE])
+@pytest.mark.parametrize("store_name", ["north", "North"])
+def test_confirmed_export_of_one_store_runs_unattended(run, store, text, store_name):
+    assert "saved the layout" in run(text.format(store_name, 5), "set", "y").err
+    assert (run(text.format(store_name, 6), "set").status, mugs(store, "north")) == (0, 6)
+    run(text.format("south", 7), "set")
+    assert mugs(store, "north") == 6
+
+
+def test_location_chosen_for_a_plain_heading_is_not_used_unattended(run, store):
+    assert run("Code,Stock\nMUG,5\n", "set --map Stock=on_hand@north", "y").status == 0
+    assert (run("Code,Stock\nMUG,6\n", "set").status, mugs(store, "north")) == (2, 5)

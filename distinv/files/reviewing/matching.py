@@ -19,6 +19,7 @@ from distinv.files.reviewing.comparing import (
     carried_over,
     disputed_columns,
     lost_columns,
+    roles_in,
     similarity,
 )
 from distinv.files.reviewing.saved_layouts import file_name_of
@@ -104,6 +105,8 @@ def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
 
     Two branches send the same headings, and all files without headings look alike.
     """
+    if layout.heading_row and _reads_heading_with_location(layout, draft):
+        return ""
     located_roles = [role for role in layout.columns.values() if "@" in role]
     location = layout.location
     if len(located_roles) == 1:  # With a column for each location, the headings do show it.
@@ -115,3 +118,11 @@ def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
     return Message(
         "the layout that was confirmed for such files has no headings or sets a location"
     )
+
+
+def _reads_heading_with_location(layout: Layout, draft: Draft) -> bool:
+    """Return whether the stock is under a heading like `In stock [Harbour]`, unique to a branch."""
+    for label, role in roles_in(draft.layout, layout.columns).items():
+        if role.startswith("on_hand") and "@" in draft.layout.columns[label]:
+            return True
+    return False
