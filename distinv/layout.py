@@ -98,6 +98,7 @@ class Layout:
     repeated_lines: Literal["once", "add"] | None = None
     unmatched_returns: Literal["receive", "skip"] | None = None
     negative_stock: Literal["reject", "zero"] | None = None
+    new_item_scale: int | None = None
     in_units: bool | None = None
     scans: bool = False
     """Whether each line stands for one unit."""
@@ -167,6 +168,8 @@ class Layout:
             options["unmatched_returns"] = self.unmatched_returns
         if self.negative_stock:  # Nor is this.
             options["negative_stock"] = self.negative_stock
+        if self.new_item_scale:
+            options["new_item_scale"] = self.new_item_scale
         if self.times:  # Times are never guessed either.
             options["times"] = dict(self.times)
         return options

@@ -118,6 +118,7 @@ class AsyncInventory(AsyncMethods):
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
         negative_stock: Literal["reject", "zero"] | None = None,
+        new_item_scale: int | None = None,
         layout: Layout | str | os.PathLike[str] | None = None,
         guess: bool = True,
     ) -> ImportReport:
@@ -169,6 +170,8 @@ class AsyncInventory(AsyncMethods):
                 far as the undo took it back.
             negative_stock: Whether a negative quantity in a stock list or a count rejects its line,
                 which is the default, or counts as 0.
+            new_item_scale: The decimal places of each item that a stock list creates, if its
+                quantity has a fraction or a unit such as kg. By default, a fraction is a question.
             layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
                 guessed about the columns. The other options override the layout.
             guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
@@ -211,6 +214,7 @@ class AsyncInventory(AsyncMethods):
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
                 negative_stock=negative_stock,
+                new_item_scale=new_item_scale,
                 guess=guess,
             ),
             RunOptions(

@@ -74,6 +74,8 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     reference_prefix: str | None = None
     after_undo: Literal["rest", "all"] | None = None
     negative_stock: Literal["reject", "zero"] | None = None
+    new_item_scale: int | None = None
+    """Decimal places of the weighed or measured items that a stock list creates."""
     count: int | None = None
     """Id of the stocktake that receives the counts."""
 

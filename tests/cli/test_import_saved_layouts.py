@@ -306,3 +306,14 @@ def test_confirmed_export_of_one_store_runs_unattended(run, store, text, store_n
 def test_location_chosen_for_a_plain_heading_is_not_used_unattended(run, store):
     assert run("Code,Stock\nMUG,5\n", "set --map Stock=on_hand@north", "y").status == 0
     assert (run("Code,Stock\nMUG,6\n", "set").status, mugs(store, "north")) == (2, 5)
+
+
+@pytest.mark.parametrize(("headings", "asks"), [("Code,Stock", False), ("sku,on_hand", True)])
+def test_new_item_scale_is_saved_with_the_layout(run, store, headings, asks):
+    assert run(f"{headings}\nMUG,5\nTEA,1.5\n", "set", "a1", "y").status == 0
+    assert run(f"{headings}\nMUG,5\nOATS,2.5\n", "set").status == 0
+    whole = f"{headings}\nMUG,5\nTEA,2\n"
+    assert bool(run(whole, "set").status) == asks
+    if asks:
+        assert run(whole, "set --in-units").status == 0
+    assert [store.level(sku).on_hand for sku in ("MUG", "TEA", "OATS")] == [5, 2_000, 2_500]

@@ -268,6 +268,7 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "reference_prefix": "till 2/",
         "after_undo": "rest",
         "negative_stock": "zero",
+        "new_item_scale": 3,
         "guess": False,
     }
     no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to", "layout"}

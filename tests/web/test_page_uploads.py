@@ -497,3 +497,11 @@ async def test_a_download_is_complete_or_fails(browser, monkeypatch):
     assert "Filter it first." in await browser.open("/ui/download?table=history")
     assert "There is no such list." in await browser.open("/ui/download?table=x")
     assert "There is no such stocktake." in await browser.open("/ui/download?table=stocktake&id=9")
+
+
+async def test_page_offers_decimals_for_new_items(browser, client):
+    text = await browser.upload("Code,Stock,Unit\nTEA,1.5,kg\n")
+    assert "Should the new items allow decimals?" in text
+    await browser.press("Update the preview", **browser.choice("3 decimal places"))
+    await browser.press("Book the file")
+    assert await client.available("TEA") == 1_500

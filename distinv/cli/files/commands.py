@@ -43,6 +43,7 @@ _OWN_OPTIONS = (
     "repeated_lines",
     "reference_prefix",
     "after_undo",
+    "new_item_scale",
 )
 """Arguments of `import_file` that `distinv import` has, but `distinv count import` lacks."""
 
@@ -74,6 +75,13 @@ def add_to(commands: Commands) -> None:
         action=argparse.BooleanOptionalAction,
         help="create unknown items and locations; only for --kind items or --kind set (default: "
         "create them unless the name looks like a typo)",
+    )
+    reading.add_argument(
+        "--new-item-scale",
+        type=int,
+        metavar="PLACES",
+        help="decimal places of the weighed or measured items that a stock list creates "
+        "(default: ask if a quantity has a fraction)",
     )
     reading.add_argument(
         "--after-undo",

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from fractions import Fraction
 from functools import partial
 from typing import Any
 
@@ -142,20 +143,21 @@ class BatchImport(Import):
         An unknown item such as "Total" is ignored instead, if its quantity proves it to be the sum
         of all lines above, or of those since the previous total.
         """
-        total = 0
-        since_total = 0
+        total: Fraction | int = 0
+        since_total: Fraction | int = 0
         for row in self._rows():
             if self.tally.is_excluded(row.line):
                 continue
-            if is_total(row.sku) and row.sku in items and row.quantity in (total, since_total):
+            quantity = self._units.summand(row)
+            if is_total(row.sku) and row.sku in items and quantity in (total, since_total):
                 self.tally.ignore(row.line, WITH_A_TOTAL)
                 since_total = 0
                 continue
             problem = items.get(row.sku) or locations.get(row.location)
             if problem is not None:
                 self.tally.reject(row.line, *problem)
-            total += row.quantity
-            since_total += row.quantity
+            total += quantity
+            since_total += quantity
 
     async def prepare(self) -> None:
         """Preview the changes, and reject the rows that would fail against the current stock."""
@@ -337,7 +339,10 @@ class BatchImport(Import):
         skus = dict.fromkeys(row.sku for row in batch.rows)
         puts: list[Operation] = []
         for sku in filter(self._names.is_new, skus):
-            puts += self.details.complete(PutItem(sku, unit=self._units.of_new_items.get(sku)))
+            unit = self._units.of_new_items.get(sku)
+            scaled = self._units.new_scaled_items.get(sku)
+            scale = scaled.scale if scaled else None
+            puts += self.details.complete(PutItem(sku, unit=unit, scale=scale))
         if puts:
             await self._backend.send(calls.together(puts, None), None)
 

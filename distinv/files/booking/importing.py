@@ -178,12 +178,14 @@ class Import(ABC):
         if in_units is None:
             in_units = self._table.layout.in_units
         self._units = Units(self._table, names.items, in_units)
+        if self.kind.name == "set" and names.has_new:
+            self._units.plan_new_items(self._spool)
         self._units.infer_unit(self._spool)
         # An import that skips wrong lines can leave it to the servers to find shortages.
         is_strict = self._run.dry_run or self._run.on_error == "stop"
         self.preview = Preview(self.kind.name, names, self._units, checks_stock=is_strict)
         self._validate_names(stocktake)
-        self.details.validate(names, self._spool, in_units)
+        self.details.validate(names, self._spool, in_units, self._units.new_scaled_items)
         if stocktake is not None:
             self._merge_with_wrong_counts(stocktake)
         self.tally.reject_incomplete(are_sums=self.kind.name != "items")
@@ -213,7 +215,8 @@ class Import(ABC):
             # Line numbers and the label of a sum must not become new items.
             check_line_numbers(table, names)
             if self.kind.name == "set" and not table.has_scans:
-                items |= final_sum(self._rows(), names, self.first_pass.last_sku, self.details)
+                last_sku = self.first_pass.last_sku
+                items |= final_sum(self._rows(), names, last_sku, self.details, self._units)
         if self._claims is not None:
             names.add_forbidden(self._claims, items, locations)
         if items or locations:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from fractions import Fraction
 from itertools import islice
 
 from distinv._util.messages import Message
 from distinv.errors import UnknownItem
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.names import Names, Problems, creating
+from distinv.files.checking.units import Units
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow
@@ -23,7 +25,9 @@ _COMPOUND_CODE = re.compile(r"\w+[-_]\S+")
 _SAMPLE_ROWS = 100
 
 
-def final_sum(rows: Iterable[ImportRow], names: Names, last: str, details: ItemDetails) -> Problems:
+def final_sum(
+    rows: Iterable[ImportRow], names: Names, last: str, details: ItemDetails, units: Units
+) -> Problems:
     """Return a problem for `last`, the last line's SKU, if it is new and holds the others' sum.
 
     This catches the totals whose label `is_total` does not know.
@@ -37,7 +41,7 @@ def final_sum(rows: Iterable[ImportRow], names: Names, last: str, details: ItemD
         return {}  # A total has neither a compound code nor a name of its own.
     # Among a few new items with codes of one style, a sum is a coincidence.
     terms_min = 4 if any(map(names.is_new, alike)) else 2
-    if not _holds_sum(rows, last, terms_min):
+    if not _holds_sum(rows, last, terms_min, units):
         return {}
     text = Message(
         "unknown item {sku!r} has the sum of the other lines; if it is a total, delete it", sku=last
@@ -45,19 +49,19 @@ def final_sum(rows: Iterable[ImportRow], names: Names, last: str, details: ItemD
     return {last: (UnknownItem.code, creating(text))}
 
 
-def _holds_sum(rows: Iterable[ImportRow], sku: str, terms_min: int) -> bool:
+def _holds_sum(rows: Iterable[ImportRow], sku: str, terms_min: int, units: Units) -> bool:
     """Return whether a SKU's quantity is the sum of all other rows, and there are enough of them.
 
     Zeros prove nothing and subtotals would count twice, so both are left out.
     """
-    own_quantity = 0
-    sum_of_others = 0
+    own_quantity: Fraction | int = 0
+    sum_of_others: Fraction | int = 0
     terms = 0
     for row in rows:
         if row.sku == sku:
-            own_quantity += row.quantity
+            own_quantity += units.summand(row)
         elif row.quantity and not is_total(row.sku):
-            sum_of_others += row.quantity
+            sum_of_others += units.summand(row)
             terms += 1
     return own_quantity == sum_of_others and terms >= terms_min
 

@@ -28,7 +28,7 @@ from distinv.errors import (
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.barcodes import barcodes_in
 from distinv.files.checking.names import Names, ignoring, scan_items
-from distinv.files.checking.units import Units
+from distinv.files.checking.units import NEW_ITEM, Units
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow, amount_of
 from distinv.files.reading.row_reader import Row
@@ -48,7 +48,6 @@ _LABELS = {
     "barcode": Message("barcodes"),
     "reorder_point": Message("reorder points"),
 }
-_NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
 
 
 class _Cells(msgspec.Struct, frozen=True, gc=False):
@@ -119,7 +118,13 @@ class ItemDetails:
 
     # --- validation -----------------------------------------------------------------------------
 
-    def validate(self, names: Names, parsed: Iterable[ImportRow], in_units: bool | None) -> None:
+    def validate(
+        self,
+        names: Names,
+        parsed: Iterable[ImportRow],
+        in_units: bool | None,
+        new_scaled_items: Mapping[str, ItemRow],
+    ) -> None:
         """Read the details that the import will apply, and report those that are invalid."""
         rows = [cells for cells in self._cells if cells.line not in self._tally.rejected]
         self._cells = []  # This can be large.
@@ -130,7 +135,7 @@ class ItemDetails:
         with_points = [cells for cells in rows if not is_blank(cells.reorder_point)]
         if with_points:
             # A reorder point is in the unit that its item is about to have.
-            items = _items_after_import(with_points, names.items, parsed)
+            items = _items_after_import(with_points, {**names.items, **new_scaled_items}, parsed)
             units = Units(self._table, items, in_units)
             units.defaults_to_smallest = False
             self._read_points(with_points, units)
@@ -371,7 +376,7 @@ def _items_after_import(
 
     One line can set both a scale and a reorder point, so `1.5` must be read by the new scale.
     """
-    items = {cells.sku: existing.get(cells.sku) or _NEW_ITEM for cells in rows}
+    items = {cells.sku: existing.get(cells.sku) or NEW_ITEM for cells in rows}
     for row in parsed:
         update = row.item
         if update and row.sku in items:

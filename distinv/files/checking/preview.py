@@ -156,7 +156,7 @@ class Preview:
             self.changed += 1
         elif net_before and not net_after:  # The level's rows have cancelled out.
             self.changed -= 1
-        item = self._names.items.get(sku)
+        item = self._names.items.get(sku) or self._units.new_scaled_items.get(sku)
         unit = item.unit if item else self._units.of_new_items.get(sku, "each")
         scale = item.scale if item else 0
         quantity = level.on_hand + change if self._kind == "set" else change

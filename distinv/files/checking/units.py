@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from fractions import Fraction
 
-import msgspec
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidQuantity
@@ -14,10 +15,15 @@ from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import ParsedNumber
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.words import PACKS, PIECES
+from distinv.files.words import FRACTIONAL_UNITS, PACKS, PIECES
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Question
+
+NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
+"""The defaults of an item that does not exist yet."""
+_USUAL_SCALE = 3
+"""The least scale to offer, because the next file may be more precise than the first."""
 
 
 class Units:
@@ -39,8 +45,32 @@ class Units:
         self.defaults_to_smallest = table.is_plain and not table.is_unit_in_doubt
         self.of_new_items: dict[str, str] = {}
         """The unit with which to create each new item, unless it is counted in pieces."""
+        self.new_scaled_items: dict[str, ItemRow] = {}
+        """The items to create with decimals."""
+        self._offered_scale = 0
+        """The scale that suits the fractions of all new items in a stock list."""
         self._read_in_smallest: ItemRow | None = None
         """The last item whose quantity was assumed to be in the smallest unit."""
+
+    def plan_new_items(self, rows: Iterable[ImportRow]) -> None:
+        """Give `new_item_scale` to the new items that have a fraction, or a unit such as kg."""
+        measured = set()
+        for row in rows:
+            if not (row.written or row.unit) or self._items.get(row.sku):
+                continue
+            try:
+                number = self._number(row)
+            except InvalidQuantity:
+                continue  # `convert` reports it later.
+            unit = self._unit_of_new_item(row.sku, number.unit or row.unit)
+            if _as_whole(number) is None or unit.casefold() in FRACTIONAL_UNITS:
+                measured.add(row.sku)
+                self._offered_scale = max(self._offered_scale, _scale_for(number))
+        if scale := self._table.options.new_item_scale:
+            for sku in measured:
+                unit = self.of_new_items.get(sku, NEW_ITEM.unit)
+                self.new_scaled_items[sku] = replace(NEW_ITEM, sku=sku, unit=unit, scale=scale)
+            self.scaled_items |= self.new_scaled_items
 
     def infer_unit(self, rows: Iterable[ImportRow]) -> None:
         """Set `in_units` if the file has a fraction for an item that allows decimals.
@@ -68,7 +98,14 @@ class Units:
             quantity = self._scaled_quantity(row, number, item)
         else:
             quantity = self._whole_quantity(row, number)
-        return msgspec.structs.replace(row, quantity=quantity, written="")
+        return replace(row, quantity=quantity, written="")
+
+    def summand(self, row: ImportRow) -> Fraction | int:
+        """Return a converted row's share of a total, in a list that creates items with decimals."""
+        item = self.scaled_items.get(row.sku)
+        if item and self.in_units and self._table.options.new_item_scale:
+            return Fraction(row.quantity, 10**item.scale)
+        return row.quantity
 
     def _whole_quantity(self, row: ImportRow, number: ParsedNumber) -> int:
         """Return the quantity of an item without decimals. Raises InvalidQuantity."""
@@ -76,6 +113,8 @@ class Units:
         if unit := number.unit or row.unit:
             self._check_unit(row, unit, is_in_column=not number.unit)
         if quantity is None:
+            if not (self._items.get(row.sku) or NEW_ITEM).sku:
+                raise self._fraction_of_new_item(row)
             raise InvalidQuantity(
                 Message(
                     "{quantity!r:.60} is not a whole number, but {sku!r} does not allow decimals. "
@@ -86,13 +125,30 @@ class Units:
             )
         return quantity
 
+    def _fraction_of_new_item(self, row: ImportRow) -> InvalidQuantity:
+        """Return the error for a fraction. A stock list offers to create items with decimals."""
+        cause = Message(
+            "{quantity!r:.60} is not a whole number, but the new item {sku!r} would have no "
+            "decimal places",
+            quantity=_shown(row),
+            sku=row.sku,
+        )
+        scale = self._offered_scale
+        if not scale:
+            return InvalidQuantity(cause)
+        label = Message("create such items with {scale} decimal places", scale=scale)
+        options = {"new_item_scale": scale}
+        if self.in_units is not False:
+            options["in_units"] = True  # A later file may happen to have only whole kilograms.
+        return UnclearQuantity.of(
+            Question("new_item_scale", "", cause, (answer(label, **options),))
+        )
+
     def _check_unit(self, row: ImportRow, unit: str, *, is_in_column: bool) -> None:
         """Raise InvalidQuantity unless the item is counted in `unit`: 3 boxes are not 3 pieces."""
         item = self._items.get(row.sku)
         item_unit = item.unit if item else self._unit_of_new_item(row.sku, unit)
-        if unit.casefold() == item_unit.casefold():
-            return
-        if unit.casefold() in PIECES and item_unit.casefold() in PIECES:
+        if _is_same_unit(unit, item_unit):
             return
         cause = Message(
             "cannot convert {quantity!r:.60} to a quantity of {sku!r}, whose unit is {unit!r}; "
@@ -121,7 +177,7 @@ class Units:
     def _scaled_quantity(self, row: ImportRow, number: ParsedNumber, item: ItemRow) -> int:
         """Return the quantity of an item with decimals in its smallest unit: 1500 for 1.5 kg."""
         stated_unit = number.unit or row.unit
-        if stated_unit and stated_unit.casefold() != item.unit.casefold():
+        if stated_unit and not _is_same_unit(stated_unit, item.unit):
             cause = Message(
                 "{sku!r} is measured in {unit!r}, but this line uses {stated!r:.60}; "
                 "convert the quantity",
@@ -161,6 +217,19 @@ class Units:
             smallest=_smallest_unit(item),
             unit=item.unit,
         )
+
+
+def _is_same_unit(one: str, other: str) -> bool:
+    spellings = {one.casefold(), other.casefold()}
+    return len(spellings) == 1 or spellings <= PIECES
+
+
+def _scale_for(number: ParsedNumber) -> int:
+    """Return the scale to offer for a number. One that fits no scale must be rounded anyway."""
+    for scale in range(_USUAL_SCALE, LIMITS.scale_max + 1):
+        if number.times(scale) is not None:
+            return scale
+    return _USUAL_SCALE
 
 
 def _which_unit(row: ImportRow, item: ItemRow) -> UnclearQuantity:

@@ -18,6 +18,7 @@ from distinv.files.reading.columns import (
     positions_of,
 )
 from distinv.files.timing.choices import check_times
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import DETECTED_OPTIONS, IGNORE, Layout
 from distinv.model import StatusMeaning
 
@@ -58,6 +59,7 @@ class ReadingOptions:
     repeated_lines: str | None = None
     after_undo: str | None = None
     negative_stock: str | None = None
+    new_item_scale: int | None = None
     reference_prefix: str | None = None
     guess: bool = True
 
@@ -76,6 +78,7 @@ def check_options(options: ReadingOptions) -> None:
                 )
             )
     check_separator(options.separator)
+    check_scale(options.new_item_scale)
     if options.decimal not in (None, ".", ","):
         raise InvalidRequest(
             Message("decimal must be '.' or ',', not {value!r:.60}", value=options.decimal)
@@ -86,6 +89,16 @@ def check_options(options: ReadingOptions) -> None:
         check_times(options.times)
     if options.occurred_at is not None:
         time_us_of(options.occurred_at)  # This rejects a time without a zone.
+
+
+def check_scale(scale: int | None) -> None:
+    """Raise InvalidRequest for an invalid `new_item_scale`."""
+    if scale is not None and (type(scale) is not int or not 0 <= scale <= LIMITS.scale_max):
+        raise InvalidRequest(
+            Message(
+                "new_item_scale must be a whole number from 0 to {limit}", limit=LIMITS.scale_max
+            )
+        )
 
 
 def _check_statuses(statuses: object) -> None:

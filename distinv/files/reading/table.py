@@ -128,6 +128,7 @@ class Table:
         decimal: Any = self.number_format.decimal or self.layout.decimal
         layout = evolve(self.layout, statuses=statuses, times=self.times, unmatched_returns=returns)
         layout = evolve(layout, decimal=decimal, in_units=in_units, negative_stock=negative_stock)
+        layout = evolve(layout, new_item_scale=self.options.new_item_scale)
         if self.number_format.prices_mislead:  # They must not cast doubt on later files.
             layout = evolve(layout, prices=())
         return layout

@@ -23,7 +23,7 @@ from distinv.files.reading.opening import (
     finish_opening,
     format_of,
 )
-from distinv.files.reading.options import ReadingOptions, overridden
+from distinv.files.reading.options import ReadingOptions, check_scale, overridden
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import INHERITED, Table
 from distinv.files.rechecking.checked_table import CheckedTable
@@ -83,6 +83,8 @@ def open_by_layout(
 
 def _with_saved_answers(options: ReadingOptions, layout: Layout) -> ReadingOptions:
     """Add the layout's answers to the options, where the later stages look for them."""
+    if options.new_item_scale is None:
+        options = evolve(options, new_item_scale=layout.new_item_scale)
     return evolve(
         options,
         statuses=_statuses_of(layout),
@@ -120,6 +122,7 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
             )
         )
     check_separator(layout.separator)
+    check_scale(layout.new_item_scale)
     columns = _columns_of(layout, wanted)
     if columns.by_location and wanted.amount in columns.cells:
         raise InvalidRequest(

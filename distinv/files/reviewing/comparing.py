@@ -18,6 +18,7 @@ _SETTINGS = (
     "repeated_lines",
     "unmatched_returns",
     "negative_stock",
+    "new_item_scale",
 )
 """The settings that describe the source of a file, whichever columns it has."""
 
