@@ -35,6 +35,7 @@ _NEVER_ON_THE_PAGE = re.compile(
         [
             # The importer's keys, and its notes in the ledger.
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
+            "counted since",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
             r"column | \(negative\)| - at `\$\.",  # The syntax of layouts, and of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
