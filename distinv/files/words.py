@@ -1,11 +1,77 @@
-"""The spellings of cell values that all stages share. None of them gives a column its role."""
+"""Find the words of `suggesting/words.toml` in headings and cells."""
 
 from __future__ import annotations
 
 import re
+import tomllib
 import unicodedata
-from functools import lru_cache
+from functools import cache, cached_property, lru_cache
+from importlib.resources import files
 from typing import Literal
+
+from attrs import frozen
+
+_NOT_ALPHANUMERIC = re.compile(r"[\W_]+")
+HEADING_CHARS = 500
+"""Number of characters of a heading that are examined. This limits run time and cache size."""
+
+
+def heading_of(cell: object) -> str:
+    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
+    return _normalized(str(cell)[:HEADING_CHARS])
+
+
+@lru_cache(2_048)
+def _normalized(text: str) -> str:
+    """Keep only letters and digits, in lower case. Decomposed accents are dropped too."""
+    return _NOT_ALPHANUMERIC.sub("", unicodedata.normalize("NFKD", text).casefold())
+
+
+@frozen(slots=False, eq=False)
+class Words:
+    """The words for a meaning in all languages. Case, accents and punctuation do not matter."""
+
+    spellings: tuple[str, ...]
+    """The entries as the data file has them."""
+
+    @cached_property
+    def keys(self) -> frozenset[str]:
+        """The entries as `heading_of` normalizes them. A symbol such as `+` stays as it is."""
+        return frozenset(heading_of(spelling) or spelling for spelling in self.spellings)
+
+    def matches(self, text: object) -> bool:
+        """Return whether the whole text is one of the words."""
+        return (heading_of(text) or str(text).strip()) in self.keys
+
+    def occurs_in(self, text: str) -> bool:
+        """Return whether the text has one of the words, whatever else it has."""
+        return bool(self._pattern.search(_plain_words(text[:HEADING_CHARS])))
+
+    @cached_property
+    def _pattern(self) -> re.Pattern[str]:
+        alternatives = []
+        for spelling in self.spellings:
+            start = "" if spelling.startswith("*") else r"\b"
+            end = "" if spelling.endswith("*") else r"(?![^\W\d])"
+            if words := _plain_words(spelling):
+                alternatives.append(start + words.replace(" ", " ?") + end)
+        return re.compile("|".join(alternatives))
+
+
+@cache
+def vocabulary() -> dict[str, dict[str, str]]:
+    """Return the content of the data file: the words of each meaning, by language."""
+    return tomllib.loads(files(__package__).joinpath("suggesting/words.toml").read_text("utf-8"))
+
+
+@cache
+def words_for(*meanings: str) -> Words:
+    """Return the words that have any of these meanings."""
+    spellings = []
+    for meaning in meanings:
+        for entries in vocabulary()[meaning].values():
+            spellings += [" ".join(entry.split()) for entry in entries.split(",")]
+    return Words(tuple(spellings))
 
 
 def words_of(text: str) -> frozenset[str]:
@@ -50,11 +116,7 @@ TOTALS = frozenset(("grand total", "sub total", "total général")) | words_of(
 )
 """Labels of a line that sums up other lines."""
 
-STOCKLESS = words_of(
-    """service services noninventory nonstock nonstocked nottracked untracked unlimited digital
-    virtual download dienstleistung servicio servizio dienst prestation usluga"""
-)
-"""Types of products whose stock is not tracked, without accents."""
+STOCKLESS = words_for("stockless").keys
 
 _CANCELLATIONS = ("cancellation", "storno", "stornierung", "annulation")
 _AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
@@ -124,19 +186,3 @@ def scope_of(heading: str) -> Literal["line", "order"] | None:
     if _ORDER_WORD.search(words):
         return "order"
     return None
-
-
-_NOT_ALPHANUMERIC = re.compile(r"[\W_]+")
-HEADING_CHARS = 500
-"""Number of characters of a heading that are examined. This limits run time and cache size."""
-
-
-def heading_of(cell: object) -> str:
-    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
-    return _normalized(str(cell)[:HEADING_CHARS])
-
-
-@lru_cache(2_048)
-def _normalized(text: str) -> str:
-    """Keep only letters and digits, in lower case. Decomposed accents are dropped too."""
-    return _NOT_ALPHANUMERIC.sub("", unicodedata.normalize("NFKD", text).casefold())
