@@ -586,6 +586,10 @@ class ImportReport:
     """Headings of the columns whose role, or whose being ignored, was a guess."""
     totals: Mapping[str, Mapping[str, Decimal]] = field(factory=dict, hash=False)
     """By location and unit, the sum of a stock list's quantities, or else the net change."""
+    doubts: tuple[Question, ...] = ()
+    """The columns and texts that the import did not understand, and so ignored. `notes` has their
+    texts too. The last answer of each confirms what the import did, and ends the doubt.
+    """
     outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
     `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry

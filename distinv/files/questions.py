@@ -60,7 +60,8 @@ def respelled_report(report: ImportReport, spell: Spelling) -> ImportReport:
             question = respelled(error.question, spell)
             errors[index] = evolve(error, message=explain([question]), question=question)
     questions = [respelled(question, spell) for question in report.questions]
-    return evolve(report, errors=tuple(errors), questions=tuple(questions))
+    doubts = [respelled(doubt, spell) for doubt in report.doubts]
+    return evolve(report, errors=tuple(errors), questions=tuple(questions), doubts=tuple(doubts))
 
 
 def explain(questions: Iterable[Question]) -> str:

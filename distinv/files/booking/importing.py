@@ -327,6 +327,7 @@ class Import(ABC):
             columns=self._table.meanings,
             layout=self._table.used_layout(self._units.in_units),
             unconfirmed=tuple(self._table.unconfirmed),
+            doubts=tuple(self._table.doubts),
             questions=tuple(self.tally.questions.values()),
         )
 
@@ -343,6 +344,7 @@ class Import(ABC):
     def _notes(self) -> Iterator[str]:
         """Yield the remarks for the report that each stage of the import has collected."""
         yield from self._table.notes
+        yield from (doubt.text for doubt in self._table.doubts)
         if lines := self._table.repeated_headings:
             yield Message(
                 "ignored the lines that repeat the headings (see line {line})", line=min(lines)

@@ -66,6 +66,8 @@ class Table:
     """Whether distinv exported the file. If so, new names are not checked for typos."""
     notes: list[str] = field(factory=list)
     """Notes for the import report on how the file was read."""
+    doubts: list[Question] = field(factory=list)
+    """What the latest reading did not understand. This is reported, but stops nothing."""
     digest: str = ""
     is_plain: bool = True
     """Whether every imported column has one of distinv's standard headings."""
