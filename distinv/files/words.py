@@ -24,7 +24,8 @@ def heading_of(cell: object) -> str:
 @lru_cache(2_048)
 def _normalized(text: str) -> str:
     """Keep only letters and digits, in lower case. Decomposed accents are dropped too."""
-    return _NOT_ALPHANUMERIC.sub("", unicodedata.normalize("NFKD", text).casefold())
+    lowercase = unicodedata.normalize("NFKD", text).casefold()
+    return _NOT_ALPHANUMERIC.sub("", lowercase).replace("ł", "l")
 
 
 @frozen(slots=False, eq=False)
@@ -38,6 +39,17 @@ class Words:
     def keys(self) -> frozenset[str]:
         """The entries as `heading_of` normalizes them. A symbol such as `+` stays as it is."""
         return frozenset(heading_of(spelling) or spelling for spelling in self.spellings)
+
+    @cached_property
+    def exact(self) -> frozenset[str]:
+        """The entries with only their case folded, for cells in which `N/A` is not `N-A`."""
+        return frozenset(spelling.casefold() for spelling in self.spellings)
+
+    @property
+    def regex(self) -> str:
+        """A group that matches any entry in lower case, for use in a larger expression."""
+        alternatives = [re.escape(spelling.casefold()) for spelling in self.spellings]
+        return f"(?:{'|'.join(alternatives)})"
 
     def matches(self, text: object) -> bool:
         """Return whether the whole text is one of the words."""
@@ -79,54 +91,25 @@ def words_of(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-MONTHS = words_of(
-    """jan janv feb févr fév mar mär mrz mars apr avr abr may mai mag jun juin giu jul juil lug aug
-    août ago sep sept set oct okt ott nov dec dez déc dic gen ene"""
-)
-"""Month names as spreadsheets abbreviate them."""
-
-YES = words_of("yes true ja wahr oui vrai si sí sì verdadero vero 1")
-NO = words_of("no false nein falsch non faux falso 0")
-_FLAGS = dict.fromkeys((*YES, "y", "j", "x", "sim", "tak"), True)
-_FLAGS |= dict.fromkeys((*NO, "n", "nee", "não", "nie", "nej"), False)
-
-BLANKS = words_of(r"- -- – — ? n/a n.a. na nan null none \n") | frozenset(("", "not stocked"))
-"""Lowercase cell contents that mean "no value"."""
-
-FRACTIONAL_UNITS = words_of(
-    "kg kgs kilogram kilo g gr gram l lt ltr liter litre litro m meter metre metro lb lbs"
-)
-"""Units in which fractional quantities are common."""
-
-PIECES = words_of(
-    """pcs pc piece pieces x ea each unit units count nos no c62 stk stck st stück stueck pièces
-    pièce pce pz pza ud uds szt stuks styck ks db qty"""
-)
-"""Units that simply mean "pieces"."""
-
-PACKS = words_of(
-    """box boxes carton cartons ctn case cases pack packs pallet dozen doz pair pairs set bundle
-    karton kartons kiste kisten palette paletten packung vpe dutzend paar boîte paquet caja"""
-)
-"""Packaging units that contain an unknown number of pieces."""
-
-TOTALS = frozenset(("grand total", "sub total", "total général")) | words_of(
-    """total totals subtotal sum summe gesamt gesamtsumme zwischensumme insgesamt somme sous-total
-    totale suma totaal razem soma subtotale totalt gesamtbestand"""
-)
-"""Labels of a line that sums up other lines."""
-
+MONTH_NAMES = tuple(f"month_{number}" for number in range(1, 13))
+"""The meanings that hold the names of the months."""
+YES = words_for("fixed_sheet_true").exact
+NO = words_for("fixed_sheet_false").exact
+BLANKS = words_for("cell_blank").exact | {""}
+TOTALS = words_for("cell_total").exact
+FRACTIONAL_UNITS = words_for("unit_fractional").exact
+PIECES = words_for("unit_piece").exact
+PACKS = words_for("unit_pack").exact
 STOCKLESS = words_for("stockless").keys
 
-_CANCELLATIONS = ("cancellation", "storno", "stornierung", "annulation")
-_AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
-"""Matches the end of a status that says who acted, as in "cancelled by customer"."""
+_FLAGS = dict.fromkeys(words_for("cell_yes").exact, True)
+_FLAGS |= dict.fromkeys(words_for("cell_no").exact, False)
+_CANCELLATIONS = tuple(words_for("status_cancellation").keys)
+_AGENT = re.compile(f" {words_for('fixed_status_agent').regex} .*")
 _AROUND_FLAG = re.compile(
-    r"^(?:(?:is|was|order|line|item|date) )+|(?: (?:at|on|am|le|el|il|op|date|datum|flag))+$"
+    f"^(?:{words_for('fixed_status_prefix').regex} )+"
+    f"|(?: {words_for('fixed_status_suffix').regex})+$"
 )
-"""Matches the words around the status in a heading such as `Is refunded` or `Cancelled at`."""
-_LINE_WORD = re.compile(r"line|item|position|artikel|ligne|linea|riga")
-_ORDER_WORD = re.compile(r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine")
 _CAMEL_CASE_GAP = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _STATUS_CHARS = 200
 """Number of characters of a status that are examined. This limits run time and cache size."""
@@ -165,7 +148,7 @@ def is_cancellation(text: str) -> bool:
 
     A line called "cancelled" was simply not sold, but a "cancellation" may subtract from a sale.
     """
-    return _plain_words(text[:_STATUS_CHARS]).endswith(_CANCELLATIONS)
+    return heading_of(text[:_STATUS_CHARS]).endswith(_CANCELLATIONS)
 
 
 def flag_key(heading: str) -> str:
@@ -174,6 +157,7 @@ def flag_key(heading: str) -> str:
     return status_key(_AROUND_FLAG.sub("", words))
 
 
+@lru_cache(256)
 def scope_of(heading: str) -> Literal["line", "order"] | None:
     """Return whether a column describes one line or the whole order, if its heading says so.
 
@@ -181,8 +165,9 @@ def scope_of(heading: str) -> Literal["line", "order"] | None:
     cannot.
     """
     words = _plain_words(heading[:_STATUS_CHARS])
-    if _LINE_WORD.search(words.replace("online", "")):  # An online order is not a line.
+    words = words.replace("online", "")  # An online order is not a line.
+    if words_for("heading_part_line").occurs_in(words):
         return "line"
-    if _ORDER_WORD.search(words):
+    if words_for("heading_part_order").occurs_in(words):
         return "order"
     return None

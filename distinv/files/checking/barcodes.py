@@ -12,14 +12,14 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.marked_cells import ERRORS
 from distinv.files.reading.cell_formats import clean, describe_damage, is_blank
+from distinv.files.words import words_for
 from distinv.inventory.protocol.barcodes import codes_of
 from distinv.inventory.protocol.gtins import gtin_of, has_check_digit, spellings
 from distinv.inventory.protocol.outcomes import ItemRow
 
 _SEPARATOR = re.compile(r"[,;|\r\n]")
 _GTIN = re.compile(r"[0-9]{8}|[0-9]{11,14}")
-_PLACEHOLDER = re.compile(r"0+|does not apply|nicht zutreffend", re.IGNORECASE)
-"""Matches what shops enter if a system demands a barcode and the item has none."""
+_PLACEHOLDERS = words_for("cell_no_barcode").exact
 _WHOLE_FLOAT = re.compile(r"[0-9]{6,15}\.0+")
 _ROUNDED = re.compile(r"[0-9]{6}0{6,8}|[0-9]{15}0{2,}")
 """Matches a number that may have lost its last digits, in scientific notation or in a float."""
@@ -68,7 +68,7 @@ def _codes_in(part: str) -> list[str]:
     is_bare_number = part.isdigit() and len(part) <= 14
     if not is_bare_number and (gtin := gtin_of(part)):
         return [gtin]  # The text is, for example, a hyphenated ISBN or a GS1 code with a lot.
-    if is_blank(part) or _PLACEHOLDER.fullmatch(part):
+    if is_blank(part) or not part.strip("0") or part.casefold() in _PLACEHOLDERS:
         return []
     if _WHOLE_FLOAT.fullmatch(part):
         return [part.partition(".")[0]]

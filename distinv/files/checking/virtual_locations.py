@@ -6,7 +6,6 @@ every scrapped one at `Virtual Locations/Scrap`, in the same way as the stock on
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 
@@ -14,24 +13,10 @@ from distinv._util.messages import Message
 from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.words import heading_of
+from distinv.files.words import heading_of, words_for
 
-_ROOT = re.compile("virtu[ae]l|partner|partenaire|socios?$")
-"""Matches the roots of Odoo's two trees of locations outside the warehouses."""
-_VIRTUAL_TREE = re.compile(
-    "virtu[ae]l+e?(locations|lagerorte|standorte|locaties)"
-    "|(emplacements|ubicaciones|ubicazioni)virtu[ae]l(s|es|i)"
-)
-"""Matches the full name of the tree that holds no goods, whatever its branches are called."""
-_GONE = re.compile(
-    "customers|kunden|client(s|es|i)|klanten"
-    "|vendors|suppliers|lieferanten|fournisseurs|proveedores|fornitori|leveranciers"
-    "|scrap(ped)?|ausschuss|rebut|desechos?|scart[io]|afval"
-    "|inventory(adjustment|loss)|inter(company|warehouse)transit"
-)
-"""Matches the names of the standard locations whose goods are not in any warehouse."""
-_PRODUCTION = re.compile("produ(ction|ktion|ccion|zione|ctie)")
-"""Matches the location of consumed components, unless it is a room inside a warehouse."""
+_ROOT = words_for("virtual_root")
+_GONE = words_for("virtual_gone")
 _CACHED_LOCATIONS = 4_096
 
 
@@ -82,7 +67,7 @@ class _VirtualLocations:
         """Warn of a bare `Samples` beside `WH/Stock`, or of `Partners/Leeds`. Both may be real."""
         root, slash, _ = location.partition("/")
         if slash:
-            is_suspect = bool(_ROOT.search(heading_of(root)))
+            is_suspect = _ROOT.occurs_in(heading_of(root))
         else:
             is_suspect = self._table.layout.sku_format == "brackets" and self._has_paths
         if not is_suspect:
@@ -99,16 +84,16 @@ class _VirtualLocations:
         """Judge a location by its path. Other programs may have a real `Scrap` or `Partners`."""
         # Some versions put the company before a name, as in `My Company: Scrap`.
         *parents, name = [heading_of(part.rpartition(":")[2]) for part in location.split("/")]
-        if parents and _VIRTUAL_TREE.fullmatch(parents[0]):
+        if parents and words_for("virtual_tree").matches(parents[0]):
             return True
-        has_virtual_root = bool(parents and _ROOT.search(parents[0]))
-        has_standard_name = bool(_GONE.fullmatch(name) or _PRODUCTION.fullmatch(name))
+        has_virtual_root = bool(parents and _ROOT.occurs_in(parents[0]))
+        has_standard_name = words_for("virtual_gone", "virtual_production").matches(name)
         is_odoo_format = self._table.layout.sku_format == "brackets"
         if not is_odoo_format:
-            has_standard_parent = any(map(_GONE.fullmatch, parents))
+            has_standard_parent = any(map(_GONE.matches, parents))
             return has_virtual_root and (has_standard_name or has_standard_parent)
         if parents:
-            return has_virtual_root or any(map(_GONE.fullmatch, (parents[0], name)))
+            return has_virtual_root or any(map(_GONE.matches, (parents[0], name)))
         return has_standard_name and self._has_paths
 
     @cached_property

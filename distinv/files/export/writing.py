@@ -16,7 +16,7 @@ from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
-from distinv.files.words import MONTHS, NO, YES
+from distinv.files.words import MONTH_NAMES, NO, YES, vocabulary, words_for
 
 _SHEET_ROWS_MAX = 1_048_575
 _HEADER_CHARS_MAX = 255
@@ -31,12 +31,10 @@ Rich text needs a stricter check, because there xlsxwriter corrupts every escape
 """
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 """Matches the numbers that a spreadsheet shows exactly as they are written."""
-_MONTHS = frozenset(month[:3] for month in MONTHS)
+_MONTHS = frozenset(month[:3] for month in words_for("fixed_sheet_month").exact)
 _WORD = re.compile(r"[^\W\d_]+")
-_MONTH = (
-    "(?:jan(?:uary)?|feb(?:ruary)?|mar(?:ch)?|apr(?:il)?|may|june?|july?|aug(?:ust)?"
-    "|sep(?:t|tember)?|oct(?:ober)?|nov(?:ember)?|dec(?:ember)?)"
-)
+_ENGLISH_MONTHS = ",".join(vocabulary()[month]["en"] for month in MONTH_NAMES)
+_MONTH = f"(?:{_ENGLISH_MONTHS.replace(',', '|')})"
 _ALTERED = re.compile(
     rf"""[=+@].+ | -(?![1-9]\d*$).+                            # Formulas.
     | (?=\d) (?: 0\d+ | \d{{12,}} | \d+\.\d*0 | \d+(?:\.\d+)?e[+-]?\d\d?  # Numbers.

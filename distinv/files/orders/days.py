@@ -6,15 +6,15 @@ import re
 from collections import Counter
 from functools import lru_cache
 
+from distinv.files.words import words_for
+
 _TIME = re.compile(r"[ T,]*\d\d?:\d\d.*|[();]")
 """Matches the time of day, and the characters that delimit a day in the ledger."""
 _WORD = re.compile(r"[^\W\d]+")
 _NUMBER = re.compile(r"\d+")
 _PADDING = re.compile(r"\b(20(?=\d\d\b)|)0*")
 """Matches the leading zeros of a number, and the century of a year."""
-FIXED_DATE = re.compile(
-    r"(order(ed)?|sales?|sold|purchased?|placed|receipt|bestell|auftrags|date|datum|of|on|at){2,}"
-)
+FIXED_DATE = re.compile(words_for("fixed_day_part").regex + "{2,}")
 """Matches the normalized heading of a date that stays the same when a sale changes its status."""
 
 

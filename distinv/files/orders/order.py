@@ -15,6 +15,7 @@ from distinv.files.checking.preview import Key
 from distinv.files.orders.quantities import by_sku, units_of
 from distinv.files.orders.verdicts import Role, Status
 from distinv.files.reading.import_rows import ImportRow
+from distinv.files.words import words_for
 from distinv.inventory.protocol import causes
 from distinv.model import Question
 
@@ -24,7 +25,7 @@ UNSOLD = Message("belonging to cancelled or unsold orders")
 """The reason for ignoring lines whose goods never left the stock."""
 PLANNED_SEQ = 0
 """Stands for the seq of a sale that has not been sent yet."""
-_RETURN_TAG = r"(?:c|cn|cr|r|rt|ret|return|refund|rma|gs|storno)"
+_RETURN_TAG = words_for("fixed_return_tag").regex
 _RETURN_REFERENCE = re.compile(
     rf"{_RETURN_TAG}[-_/ ]?(?P<after_tag>\W?\d.*)"
     rf"|(?P<before_tag>.*\d)[-_/ ]?{_RETURN_TAG}[-_/ ]?\d{{0,2}}",

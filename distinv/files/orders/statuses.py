@@ -18,7 +18,7 @@ from distinv.files.orders.verdicts import LineFacts, Place, Status, StatusCell, 
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.words import NO, YES, flag_key, is_cancellation, scope_of, status_key
+from distinv.files.words import YES, flag_key, is_cancellation, scope_of, status_key, words_for
 from distinv.layout import Meaning
 from distinv.model import StatusCount, StatusMeaning
 
@@ -34,7 +34,7 @@ _DATE = re.compile(
 _NO_DATE = re.compile(r"0[-0:. ]*")
 """Matches a placeholder such as `0000-00-00`."""
 _YES = YES | {"y", "j", "x", "t", "1.0"}
-_NO = NO | {"n", "f", "0.0", "nee", "não", "nie", "nej"}
+_NO = words_for("cell_no").exact | {"f", "0.0"}
 _ANSWERS: dict[str, Meaning] = {
     "sold": "sold",
     "skip": "skip",

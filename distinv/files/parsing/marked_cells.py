@@ -10,13 +10,9 @@ from functools import lru_cache
 from typing import Any, Self
 
 from distinv._util.messages import Message
-from distinv.files.words import words_of
+from distinv.files.words import words_for
 
-ERRORS = words_of(
-    """#N/A #DIV/0! #NAME? #NULL! #NUM! #REF! #VALUE! #SPILL! #CALC! #ERROR! #NV #WERT! #BEZUG!
-    #ZAHL! #VALEUR! #NOM? #NOMBRE! #N/D #¡DIV/0! #¡REF! #¡VALOR! #¿NOMBRE? #VALOR! #VALORE! #RIF!
-    #NOME? #N/B #DEEL/0! #WAARDE! #VERW! #NAAM? #ARG! #ADR! #NAZWA? #DZIEL/0! #SAKNAS!"""
-)
+ERRORS = frozenset(words_for("cell_error").spellings)
 """Spreadsheet errors as they appear in a CSV file, in several languages."""
 _QUANTITIES = ("returned_quantity", "cancelled_quantity", "subtract")
 DETAILS = ("name", "barcode", "reorder_point")

@@ -17,7 +17,7 @@ import msgspec
 from distinv._util.messages import Message
 from distinv.errors import InvalidQuantity
 from distinv.files.questions import UnclearQuantity, answer
-from distinv.files.words import BLANKS, MONTHS, PIECES, TOTALS
+from distinv.files.words import BLANKS, PIECES, TOTALS, words_for
 from distinv.model import Question
 
 # --- text -------------------------------------------------------------------------------------
@@ -52,7 +52,7 @@ def is_blank(value: Any) -> bool:
 
 # --- codes ------------------------------------------------------------------------------------
 
-_MONTHS = "|".join(sorted({*MONTHS, *map(str.capitalize, MONTHS)}, key=len, reverse=True))
+_MONTHS = "|".join(f"{name}|{name.title()}" for name in words_for("fixed_sheet_month").spellings)
 _DATE = re.compile(
     # Month names in capitals do not match, so that a SKU such as `SET-10` is not taken for a date.
     rf"\d{{1,2}}[. \-/]+({_MONTHS})\.?([. \-/]+\d\d(\d\d)?)?|({_MONTHS})\.?[. \-/]+\d\d(\d\d)?"

@@ -7,19 +7,13 @@ from pathlib import Path
 
 from distinv.errors import AnswerNeeded
 from distinv.files.parsing.workbook import sheets
-from distinv.files.words import MONTHS
+from distinv.files.words import MONTH_NAMES, words_for
 
 _NUMBERED_PERIOD = re.compile(
-    r"\b(week|wk|[ck]?w|woche|semaine|semana|day|tag|month|monat|q)[\W_]*\d"
-    r"|\d[.\-_ ]\d\d|(?<!\d)20\d\d"
+    rf"\b{words_for('time_period').regex}[\W_]*\d|\d[.\-_ ]\d\d|(?<!\d)20\d\d"
 )
-_WEEKDAY = re.compile(
-    r"(mon|tues|wednes|thurs|fri|satur|sun)day|mon|tues?|wed|thu(rs?)?|fri|sat|sun"
-    r"|(mon|diens|donners|frei|sams|sonn)tag|mittwoch"
-    r"|(lun|mar|mercre|jeu|vendre|same)di|dimanche"
-    r"|lunes|martes|mi[eé]rcoles|jueves|viernes|s[aá]bado|domingo"
-)
-_MONTH_ENDING = re.compile(r"(r?uary?|ch|z|il|[eiy]|ust|t?ember|ober)?")
+_WEEKDAYS = words_for("time_weekday").exact
+_MONTHS_AND_DAYS = words_for(*MONTH_NAMES).exact | _WEEKDAYS
 
 
 def is_period(sheet: str) -> bool:
@@ -45,7 +39,7 @@ def is_later(name: str, sheet: str, in_workbook: list[str]) -> bool:
     A layout that names `Week 1` must not book that sheet again once `Week 2` has appeared.
     """
     numbers = re.findall(r"[0-9]+", name)
-    if not numbers and any(map(_WEEKDAY.fullmatch, name.casefold().split())):
+    if not numbers and _WEEKDAYS.intersection(name.casefold().split()):
         return True  # Weekdays repeat, so a Monday also follows a Friday.
     own_numbers = re.findall(r"[0-9]+", sheet)
     if len(numbers) == len(own_numbers) == 1 and numbers != own_numbers:
@@ -60,16 +54,9 @@ def _pattern_of(sheet: str) -> list[str]:
     """
     name = sheet.casefold()
     words = re.findall(r"\d+|[^\W\d_]+", name)
-    if not _NUMBERED_PERIOD.search(name) and not any(map(_is_month_or_day, words)):
+    if not _NUMBERED_PERIOD.search(name) and _MONTHS_AND_DAYS.isdisjoint(words):
         return []
-    return ["#" if word.isdigit() or _is_month_or_day(word) else word for word in words]
-
-
-def _is_month_or_day(word: str) -> bool:
-    """Return whether a word dates a sheet, as `monday`, `mar` and `march` do, but not `market`."""
-    if _WEEKDAY.fullmatch(word):
-        return True
-    return word in MONTHS or (word[:3] in MONTHS and bool(_MONTH_ENDING.fullmatch(word[3:])))
+    return ["#" if word.isdigit() or word in _MONTHS_AND_DAYS else word for word in words]
 
 
 def _sheet_names(path: Path) -> list[str]:

@@ -16,18 +16,12 @@ from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
-from distinv.files.words import flag_of, heading_of
+from distinv.files.words import flag_of, heading_of, words_for
 from distinv.model import Answer, Question
 
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")
 _AMOUNTS = ("quantity", "on_hand")
-_HINTS = {
-    "sku": re.compile("sku|(?<!zip)(?<!post)code|artikel|article|item|^part|^material|listing"),
-    "reference": re.compile(
-        "order(?!date)|invoice|receipt|transaction|ticket|bestell|auftrag|commande|pedido|ordine"
-    ),
-}
-"""Parts of the headings that are offered first for a column."""
+_HINTS = {"sku": words_for("heading_part_sku"), "reference": words_for("heading_part_reference")}
 
 
 def is_number(cell: Any) -> bool:
@@ -114,7 +108,9 @@ def _hints_at(role: str, heading: str) -> bool:
     """Return whether a heading sounds like the role, so that its column is offered first."""
     if role in _AMOUNTS:
         return topic_of(heading) in ("count", "quantity")
-    return matches(role, heading) or bool(_HINTS[role].search(heading_of(heading)))
+    if words_for("heading_part_unrelated").occurs_in(heading):
+        return False
+    return matches(role, heading) or _HINTS[role].occurs_in(heading_of(heading))
 
 
 def _seems_unrelated(role: str, heading: str, cells: Sequence[str]) -> bool:

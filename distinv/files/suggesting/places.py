@@ -9,27 +9,20 @@ from itertools import pairwise
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.suggesting.headings import GROUPS
 from distinv.files.suggesting.topics import PLACES, topic_of
-from distinv.files.words import FRACTIONAL_UNITS, HEADING_CHARS, PACKS, PIECES, heading_of, words_of
+from distinv.files.words import HEADING_CHARS, heading_of, words_for
 from distinv.model import MAIN, Answer
 
 _WORD = re.compile(r"[A-Z]?[a-z]+(?=[A-Z][a-z])|[^\W_]+")
 _SUFFIX = re.compile(r"(?P<start>.+?)(?:[\[(](?P<enclosed>[^\[\]()]+)[\])]|\.(?P<key>\w[^.]*))\s*")
 """Matches `Stock [North]`, `Stock (North)` and the nested JSON key `stock.north`."""
-_STOCK = frozenset().union(*GROUPS["on_hand"]) | words_of(
-    """qty quantity quantities stocks hand menge anzahl quantite qte cantidad quantita qta aantal
-    quantidade ilosc saldo"""
-)
-_LINKS = words_of("on at in by per im en au a de du por je nach level levels")
-_STOCK_PHRASE = _STOCK | _LINKS
+_STOCK = words_for("heading_on_hand", "heading_stock", "place_quantity").keys
+_STOCK_PHRASE = _STOCK | words_for("place_link").keys
 _GENERIC = _STOCK_PHRASE | PLACES
 """The words of a phrase such as "stock at branch", which do not say which location it is."""
-_DEFAULTS = words_of(
-    "main default standard primary hauptlager haupt principal principale all alle tous todos tutti"
-)
-_REPORTS = words_of("export import report list liste data daten sheet overview summary")
-_UNITS = FRACTIONAL_UNITS | PACKS | PIECES
+_DEFAULTS = words_for("place_default").keys
+_REPORTS = words_for("place_report").keys
+_UNITS = words_for("unit_fractional", "unit_pack", "unit_piece").exact
 
 
 @lru_cache(2_048)

@@ -12,17 +12,14 @@ from distinv.files.orders.days import FIXED_DATE
 from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of
+from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.topics import topic_of
-from distinv.files.words import heading_of, scope_of
+from distinv.files.words import heading_of, scope_of, words_for
 
-_CHANGING = re.compile("export|print|druck|updat|modif|chang|ander|sync|ship|deliver|liefer|due")
-"""Matches the heading of a date that can differ between two exports of the same sale."""
+_CHANGING = words_for("fixed_day_changing")
 _SPELLED_DATE = re.compile(r"20\d\d[01]\d[0-3]\d$|(\d\d?\W+\w{3,9}|\w{3,9}\W+\d\d?)\W+20\d\d\b")
-_ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
-_NUMBERED = ("shelf", "regal", "user", "device", "scanner", "symbology")
-"""Headings in a file of scans whose numbers are names."""
+_ID = words_for("heading_part_id")
 _QUANTITY = re.compile(r"(?P<whole>[+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)?")
 """Matches `3`, `2.5` or `4 pcs`, but not a number as long as a timestamp."""
 
@@ -65,7 +62,7 @@ def date_position(columns: Columns, first_rows: Sequence[Sequence[Any]]) -> int 
 
 def are_days(heading: str, cells: Sequence[Any]) -> bool:
     """Return whether most filled cells are dates, which every export of a sale would repeat."""
-    if topic_of(heading) in ("reversal", "status") or _CHANGING.search(heading_of(heading)):
+    if topic_of(heading) in ("reversal", "status") or _CHANGING.occurs_in(heading_of(heading)):
         return False
     if not any(cells[:2]):  # The first sale would have a day too.
         return False
@@ -81,9 +78,11 @@ def are_scans(table: Table) -> bool:
     for position, name in table.columns.rest.items():
         if not table.headings[position] and not any(cell != "" for cell in table.column(position)):
             continue  # Some scanners end each line with a separator.
-        if name not in SCANNER_HEADINGS:
+        if words_for("heading_scan_source").matches(name):
+            continue
+        if not words_for("heading_scan_detail").matches(name):
             return False
-        if name not in _NUMBERED and _has_quantities(table.column(position)):
+        if _has_quantities(table.column(position)):
             return False
     return True
 
@@ -121,7 +120,7 @@ def column_with_skus(
                 continue
             code = clean(str(cells[position]))
             if len(code) <= 3 and code.isdecimal():
-                if short_ids and _ID.search(heading_of(columns.headings[position])):
+                if short_ids and _ID.occurs_in(heading_of(columns.headings[position])):
                     ids_by_label.setdefault(columns.label(position), []).append(int(code))
             elif code in skus:
                 found.add((columns.label(position), code))

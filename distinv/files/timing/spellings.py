@@ -12,6 +12,7 @@ from distinv._util.zones import local_offsets
 from distinv.config import SECOND
 from distinv.files.reading.cell_formats import clean, is_blank
 from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST
+from distinv.files.words import MONTH_NAMES, words_for
 
 CELL_CHARS_MAX = 60
 """A longer cell is prose, even if it mentions a date."""
@@ -33,20 +34,9 @@ _DAY_FORMS = (
     _NAME + r"[- ](?P<day>\d\d?)[a-z]{0,2}[-, ]+" + _YEAR,
 )
 _DAYS = [re.compile(_WEEKDAY + form) for form in _DAY_FORMS]
-_MONTH_PREFIXES = (
-    ("jan", "jän", "gen", "ene"),
-    ("feb", "fév", "fev"),
-    ("mar", "mär", "mrz", "maa", "mrt"),
-    ("apr", "avr", "abr"),
-    ("may", "mai", "mag", "mei"),
-    ("jun", "juin", "giu"),
-    ("jul", "juil", "lug"),
-    ("aug", "aoû", "ago"),
-    ("sep", "set"),
-    ("oct", "okt", "ott", "out"),
-    ("nov",),
-    ("dec", "dez", "déc", "dic"),
-)
+_MONTH_PREFIXES = [
+    tuple(name.removesuffix("*") for name in words_for(month).exact) for month in MONTH_NAMES
+]
 _YEARS = range(1971, 3000)
 """Other years are placeholders for "never", or parts of codes."""
 _OFFSETS = {
