@@ -77,7 +77,8 @@ def warnings(caplog):
 @pytest.mark.parametrize(
     "cells",
     [
-        {"Zorp": MORNING},
+        {"Scanned at": MORNING},
+        {"Zorp": MORNING, "Tidpunkt (lokal)": MORNING},
         {"Datum": "02.03.2026"},
         {"Date": "3/2/26 8:00 AM"},
         {"Tag": "2. März 2026", "Uhrzeit": "08:00"},
@@ -110,6 +111,25 @@ def test_layout_asks_once_and_keeps_the_answer(shop, kind, uses_time, warnings):
     assert layout.decisions()["times"] == answer.options["times"]
     shop.load(kind, row, layout=Layout.from_toml(layout.to_toml()))
     assert (shop.mugs == shelf, warnings()) == (uses_time, [])
+
+
+@every_kind
+@pytest.mark.parametrize("heading", ["Zorp", "XY", "Date of manufacture"])
+def test_time_under_an_unknown_heading_never_stops(shop, kind, heading, warnings):
+    shop.overtake(kind)
+    report = shop.load(kind, LINES[kind] | {heading: MORNING})
+    assert (report.applied, len(warnings())) == (1, 1)
+    assert sum(f"the time in column {heading!r}" in note for note in report.notes) == 1
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust", "orders"])
+@pytest.mark.parametrize("uses_time", [True, False])
+def test_time_under_an_unknown_heading_is_a_doubt_until_answered(shop, kind, uses_time):
+    shelf = shop.overtake(kind)
+    row = LINES[kind] | {"Zorp": MORNING}
+    (doubt,) = shop.load(kind, row, dry_run=True).doubts
+    report = shop.load(kind, row, **doubt.answers[0 if uses_time else -1].options)
+    assert (shop.mugs == shelf, report.doubts) == (uses_time, ())
 
 
 @every_kind
@@ -181,8 +201,8 @@ def test_long_feed_warns_without_reading_the_ledger(shop, monkeypatch, warnings)
 def test_column_whose_dates_start_late_is_found(shop, format):
     shop.put_item("CUP")
     shop.overtake("receive")
-    undated = {"sku": "CUP", "quantity": 1} | ({"Zorp": ""} if format == "csv" else {})
-    rows = [undated] * 250 + [LINES["receive"] | {"Zorp": MORNING}]
+    undated = {"sku": "CUP", "quantity": 1} | ({"Arrived": ""} if format == "csv" else {})
+    rows = [undated] * 250 + [LINES["receive"] | {"Arrived": MORNING}]
     answer = shop.question("receive", *rows, format=format).answers[0]
     report = shop.load("receive", *rows, format=format, **answer.options)
     assert (report.applied, shop.mugs) == (251, 25)

@@ -2,7 +2,8 @@
 
 No heading proves what a date means, so the import never uses one on its own. It asks only if the
 inventory's figures suggest that booking the lines as of now is wrong. In doubt it warns, because a
-question would stop a nightly job that is right.
+question would stop a nightly job that is right. The question stops the import only if the heading
+is known as the time of a movement or a count. Otherwise, it becomes one of the report's doubts.
 
 For a sheet, the import asks if most figures of the changed levels equal the books at their time.
 For dates under a week old, it is enough that more figures equal those books than the present ones.
@@ -32,7 +33,6 @@ from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.topics import topic_of, words_in
 from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST, answers_for
 from distinv.files.timing.columns import TimeColumn, time_columns, time_in_title
@@ -40,6 +40,7 @@ from distinv.files.timing.dating import choices_for, chosen_column
 from distinv.files.timing.lines import DAY_US, RECENT_US, Doubt, LineTimes, WrittenTimes
 from distinv.files.timing.movements import MovementCheck
 from distinv.files.timing.sheets import SheetCheck
+from distinv.files.words import words_for
 from distinv.layout import IGNORE
 from distinv.model import Question, datetime_of
 
@@ -112,7 +113,7 @@ def _may_date_count(column: TimeColumn) -> bool:
         return True
     # The first telling word decides, so `Date of count` qualifies, and `Last counted` does not.
     for word in words_in(column.label):
-        is_filler = len(word) <= 2 or word == "time" or matches("date", word)
+        is_filler = len(word) <= 2 or words_for("time_plain").matches(word)
         if not is_filler:
             return topic_of(word) == "count"
     return topic_of(table.heading_for("on_hand")) == "count"
@@ -254,10 +255,27 @@ def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> No
             has_clock = WrittenTimes(column.cells()).spelling().has_clock
             answers = answers_for(column.label, orders, has_clock=has_clock)
             questions.append(Question("time", column.label, cause, answers))
-    if questions:
-        raise asking(_as_one(questions))
+    known = [question for question in questions if _names_time_of_lines(question.subject, table)]
+    unknown = [question for question in questions if question not in known]
+    if known:
+        raise asking(_as_one(known + unknown))
+    if unknown:
+        table.doubts.append(_as_one(unknown))
+        _log(unknown[0].text)
+        return
     for cause in causes:
         _warn(table, Message("{cause}. The column is not used, so check that stock", cause=cause))
+
+
+def _names_time_of_lines(heading: str, table: Table) -> bool:
+    """Return whether a heading is known to say when the goods were counted or moved."""
+    if heading == table.heading_for("occurred_at"):
+        return True
+    if words_for("time_plain").matches(heading.partition("(")[0]):  # As in `Date (local)`.
+        return True
+    if words_for("time_of_record", "time_of_count").occurs_in(heading):
+        return True
+    return table.wanted.subject != "stock" and words_for("time_of_movement").occurs_in(heading)
 
 
 def _as_one(questions: list[Question]) -> Question:
@@ -319,4 +337,8 @@ def _unchecked(column: TimeColumn) -> Message:
 def _warn(table: Table, note: Message) -> None:
     """Put a note in the report, and in the log for jobs whose reports nobody reads."""
     table.notes.append(note)
+    _log(note)
+
+
+def _log(note: str) -> None:
     LOGGER.warning("%s. Use or ignore the column with `times`, or --when on the command line", note)
