@@ -10,10 +10,17 @@ from functools import lru_cache
 from typing import Any, Self
 
 from distinv._util.messages import Message
-from distinv.files.words import words_for
 
-ERRORS = frozenset(words_for("cell_error").spellings)
-"""Spreadsheet errors as they appear in a CSV file, in several languages."""
+_ERROR_CODES = """
+    #N/A #DIV/0! #NAME? #NULL! #NUM! #REF! #VALUE! #SPILL! #CALC! #ERROR! #NV #WERT! #BEZUG!
+    #ZAHL! #VALEUR! #NOM? #NOMBRE! #N/D #¡DIV/0! #¡REF! #¡VALOR! #¿NOMBRE? #VALOR! #VALORE! #RIF!
+    #NOME? #N/B #DEEL/0! #WAARDE! #VERW! #NAAM? #ARG! #ADR! #NAZWA? #DZIEL/0! #SAKNAS!
+"""
+ERRORS = frozenset(_ERROR_CODES.split())
+"""Spreadsheet errors as they appear in a CSV file, in several languages.
+
+They are not in `words.toml`, which would double the start-up time of the workbook loader.
+"""
 _QUANTITIES = ("returned_quantity", "cancelled_quantity", "subtract")
 DETAILS = ("name", "barcode", "reorder_point")
 """Columns that `item_details` judges later. In a stock file they matter only for new items."""
