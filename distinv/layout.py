@@ -114,7 +114,7 @@ class Layout:
     other_sheets: tuple[str, ...] = ()
     """The sheets of other periods that a person passed over for a `sheet` such as `Week 1`."""
     free_text: tuple[str, ...] = ()
-    """Ignored columns, such as a town, in which the name of a location is only a coincidence."""
+    """This has no effect. It is accepted because layouts of release 0.5 have it."""
     decided: tuple[str, ...] = ()
     """The entries that a person gave as options. No import asks about them again."""
     guessed: Mapping[str, str | bool] = field(factory=dict, hash=False)

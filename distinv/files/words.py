@@ -86,11 +86,6 @@ def words_for(*meanings: str) -> Words:
     return Words(tuple(spellings))
 
 
-def words_of(text: str) -> frozenset[str]:
-    """Split `text` at whitespace, so that a vocabulary can be written without quotes and commas."""
-    return frozenset(text.split())
-
-
 MONTH_NAMES = tuple(f"month_{number}" for number in range(1, 13))
 """The meanings that hold the names of the months."""
 YES = words_for("fixed_sheet_true").exact

@@ -80,8 +80,8 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
     ),
     "signs": (
         "adjust",
-        "sku,qty,S / CUP,5,- / JUG,3,+",
-        "S",
+        "sku,qty,Sign / CUP,5,- / JUG,3,+",
+        "Sign",
         ["direction"],
         {"CUP": 45, "JUG": 53},
     ),
@@ -127,7 +127,13 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["ignore"],
         {"CUP": 48},
     ),
-    "only outgoing lines": ("adjust", "sku,qty,X / CUP,5,Abgang", "X", ["direction"], {"CUP": 45}),
+    "only outgoing lines": (
+        "adjust",
+        "sku,qty,E/A / CUP,5,Abgang",
+        "E/A",
+        ["direction"],
+        {"CUP": 45},
+    ),
     "sale as a reason": ("adjust", "sku,qty,reason / CUP,5,sale", "reason", ["dir"], {"CUP": 45}),
     "cancelled line of a delivery": (
         "receive",
@@ -165,7 +171,7 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["with a no", "skip"],
         {"JUG": 4},
     ),
-    "known location": ("set", "sku,Stock,X / CUP,7,Harbour", "X", ["ignore"], {"CUP": 7}),
+    "known location": ("set", "sku,Stock,Wo / CUP,7,Harbour", "Wo", ["ignore"], {"CUP": 7}),
     "plausible locations": (
         "set",
         "sku,Stock,Whse Code / CUP,7,N1",
@@ -549,9 +555,9 @@ def test_report_counts_every_row_once(
 def test_evidence_in_the_last_line_of_a_long_file_counts(
     store: InventoryStore, tmp_path: Path
 ) -> None:
-    text = "sku,qty,X,Y" + " / CUP,1,in," * (2 * CHUNK_ROWS) + " / CUP,1,out,harbour"
+    text = "sku,qty,Flow,Where" + " / CUP,1,in," * (2 * CHUNK_ROWS) + " / CUP,1,out,harbour"
     questions = asked(store, written(tmp_path, text), "adjust")
-    assert [question.subject for question in questions] == ["X", "Y"]
+    assert [question.subject for question in questions] == ["Flow", "Where"]
 
 
 def test_directions_are_recognized_in_any_order(store: InventoryStore, tmp_path: Path) -> None:

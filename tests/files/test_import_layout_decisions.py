@@ -281,7 +281,7 @@ def test_old_layout_only_notes_a_column_that_seems_ignored_on_purpose(
     text = "\n".join([f"reference,SKU,Qty,{heading}", *rows])
     job.run(text, kind, columns={heading: ""})
     job.forget_origins()
-    assert "the layout ignores it" in " ".join(job.run(text, kind).notes)
+    assert repr(heading) in " ".join(job.run(text, kind).notes)
 
 
 def test_day_of_orders_without_a_sku_is_asked_about_once(job: Job) -> None:

@@ -105,10 +105,11 @@ def test_layout_reads_a_later_file(shop: Shop, data: str | bytes, added: int) ->
 
 
 @pytest.mark.parametrize(
-    "text", ["Code,Van\nCUP,2\n", "Code,Qty,Van\nCUP,2,7\n", '{"Code": "CUP", "Qty": 2, "Van": 7}']
+    "text",
+    ["Code,Sent\nCUP,2\n", "Code,Qty,Sent\nCUP,2,7\n", '{"Code": "CUP", "Qty": 2, "Sent": 7}'],
 )
 def test_changed_heading_is_asked_about_once(shop: Shop, text: str) -> None:
-    with pytest.raises(AnswerNeeded, match="Van") as asked:
+    with pytest.raises(AnswerNeeded, match="Sent") as asked:
         shop.run(text, layout=DELIVERY)
     report = shop.run(text, layout=DELIVERY, **asked.value.questions[0].answers[0].options)
     assert (shop.run(text, layout=report.layout).replayed, shop.cups) == (1, 102)

@@ -56,7 +56,6 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
         ("set", "SKU,Stock,Stock checked / CUP,32,30"),
         ("receive", "SKU,Menge,Menge geliefert / CUP,3,30"),
         ("receive", "SKU,Menge,Gutmenge / CUP,100,30"),
-        ("receive", "SKU,Qty,Qty 2 / CUP,28,30"),
         ("set", "Code; / CUP;30"),
         ("set", "Code, / CUP,30"),
         ("set", "|Code / 30|CUP"),

@@ -408,14 +408,12 @@ def test_import_keeps_leading_apostrophe_in_item_name(goods: CheckedStore, tmp_p
     assert goods.get_item("MUG").name == "'70s mug"
 
 
-def test_import_rejects_unknown_location_column_unless_create_is_set(
+def test_import_reports_unknown_location_column_unless_create_is_set(
     goods: CheckedStore, tmp_path: Path
 ) -> None:
     text = "sku,main,van,price\nMUG,1,2,9.50\n"
-    with pytest.raises(
-        InvalidRequest, match=r"'main' is named after a location, .* match no location: 'van'"
-    ):
-        imported(goods, tmp_path, text, "set")
+    report = imported(goods, tmp_path, text, "set")
+    assert ([doubt.subject for doubt in report.doubts], report.new_locations) == (["van"], ())
     assert imported(goods, tmp_path, text, "set", create=True).new_locations == ("van",)
     assert stock(goods)["MUG@van"] == 2
 

@@ -11,6 +11,7 @@ from typing import get_args
 import pytest
 
 import distinv
+from distinv.files.suggesting.topics import Subject
 from distinv.files.words import MONTH_NAMES, Words, heading_of, status_key, vocabulary, words_for
 from distinv.layout import Meaning
 
@@ -58,7 +59,8 @@ def test_malformed_entry_is_found(entries):
 def test_every_meaning_is_used():
     source = "".join(path.read_text("utf-8") for path in PACKAGE.glob("files/**/*.py"))
     quoted = re.findall(r"""["'](\w+)["']""", source)
-    assert set(vocabulary()) - {*quoted, *STATUSES, *MONTH_NAMES} == set()
+    subjects = [f"topic_{subject}" for subject in get_args(Subject)]
+    assert set(vocabulary()) - {*quoted, *subjects, *STATUSES, *MONTH_NAMES} == set()
 
 
 @pytest.mark.parametrize(

@@ -22,9 +22,9 @@ if TYPE_CHECKING:  # Only suggested columns have a system.
 SEVERAL = ("status", "cancelled", "barcode")
 """Columns that a file may have several of. All of them are read."""
 _MODIFIERS = {
-    "changes": ("direction", "status", "pack_size", "subtract"),
-    "stock": ("tracked", "untracked", "pack_size", "lot"),
-    "orders": ("pack_size",),
+    "changes": ("direction", "status", "pack_size", "subtract", "packs"),
+    "stock": ("tracked", "untracked", "pack_size", "lot", "packs"),
+    "orders": ("pack_size", "packs"),
 }
 """The roles that change how the quantity is read, for each subject of a file."""
 

@@ -18,7 +18,7 @@ from distinv.model import Question
 
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
 """Length to which a value from an earlier row is cut, to save time. It is then still too long."""
-MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
+MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "packs", "subtract")
 EMPTY = "(empty)"
 """The word with which the option `statuses` refers to an empty cell."""
 SIGNED = " (negative)"
@@ -124,6 +124,11 @@ class Corrections:
         for role in ("tracked", "untracked"):
             if role in modifiers and not self._is_tracked(role, modifiers[role], quantity, layout):
                 return _NOT_TRACKED
+        if "packs" in layout.columns.values():  # The quantity is then only the loose units.
+            pack_size = modifiers.pop("pack_size", "")
+            if is_blank(pack_size) and is_total(str(values.get("sku"))):
+                return Message("with a total")
+            quantity = _with_packs(quantity, modifiers.get("packs"), pack_size)
         if not is_blank(modifiers.get("subtract")):
             quantity = _after_deduction(quantity, modifiers["subtract"])
         if is_blank(quantity):
@@ -314,6 +319,16 @@ def _after_deduction(quantity: object, deduction: object) -> int:
     """Subtract a cell such as the damaged units, which files write with either sign."""
     gross = 0 if is_blank(quantity) else _whole(quantity, _QUANTITY)
     return gross - abs(_whole(deduction, _DEDUCTION))
+
+
+def _with_packs(loose: object, packs: object, pack_size: object) -> object:
+    """Add the units in full packs to the loose ones. Raises InvalidRequest."""
+    if is_blank(packs):
+        return loose
+    units = 0 if is_blank(loose) else _whole(loose, _QUANTITY)
+    if whole_of(packs) == 0:  # An item that never comes in packs has no pack size.
+        return units
+    return units + _in_pieces(packs, pack_size)
 
 
 def _in_pieces(packs: object, pack_size: object) -> int:

@@ -207,5 +207,7 @@ def _reassigned(saved: Mapping[str, str], given: Mapping[str, str]) -> dict[str,
     positions = positions_of(given, labels)
     for label, role in given.items():
         saved_spelling = labels[positions[label]] if label in positions else label
+        if role in taken and list(given.values()).count(role) > 1:
+            roles.pop(saved_spelling, None)  # The given order says which column is preferred.
         roles[saved_spelling] = role
     return {label: role or IGNORE for label, role in roles.items()}

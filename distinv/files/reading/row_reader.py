@@ -195,7 +195,7 @@ class RowReader:
         Spreadsheets often end with an unlabeled sum, which must not be rejected for its missing
         SKU.
         """
-        if amount not in values:
+        if amount not in values or str(values[amount])[:1].isalpha():
             return False
         amount_positions = self.columns.cells[amount]
         others = [cell for position, cell in enumerate(cells) if position not in amount_positions]

@@ -77,8 +77,6 @@ class Table:
     """The existing locations whose stock cannot be sold."""
     unused: tuple[str, ...] = ()
     """Headings of the columns that the import ignores."""
-    _new_keys: dict[str, None] = field(factory=dict)
-    """The keys of JSON objects that have a value, but are not in the layout."""
     _outer: dict[str, str] = field(factory=dict)
     """The role of each key around a JSON list. It is empty for a key that must be asked about."""
     _has_locations: bool | None = None
@@ -195,6 +193,7 @@ class Table:
             row = self._read_line(raw.line, reader, cells, corrections, rules)
             if problem:  # A malformed line explains any other problem.
                 row = Row(row.line, row.values, problem)
+            row = self._in_context(row, cells)
             parts = [row.values]
             if reader.columns.by_location and not row.problem:
                 parts = reader.split_by_location(row.values, cells, len(raw.cells))
@@ -237,6 +236,10 @@ class Table:
             values[self.wanted.amount] = 1
         return Row(line, values, problem, "" if problem else skip)
 
+    def _in_context(self, row: Row, cells: Sequence[Any]) -> Row:
+        """Return a row as the texts above it make it. Only subclasses read such texts."""
+        return row
+
     def _tested_lines(self) -> Iterator[TestedLine]:
         """Read the file again, for the skip rules that compare a line with others."""
         for row, reader, cells, _ in self._lines():
@@ -263,33 +266,12 @@ class Table:
     def _watch(
         self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
     ) -> None:
-        """Note the filled columns that the layout lacks. In JSON, any line can bring a new key.
-
-        `parts` has the line's values for each location, for the checks that subclasses add.
-        """
-        for position in reader.columns.unused:
-            if cells[position] not in ("", [], {}) and position not in reader.nameless:
-                self._new_keys[reader.columns.label(position)] = None
+        """Show a line to the checks of a subclass. `parts` has its values for each location."""
 
     def _finish(self, questions: Sequence[Question]) -> None:
-        """Ask these questions, after those about JSON keys that do not fit the layout."""
-        new_outer_keys = [label for label, role in self._outer.items() if not role]
-        about_keys = [self.new_column(label) for label in (*self._new_keys, *new_outer_keys)]
-        if not about_keys:  # A new key may be the new name of a lost one.
-            about_keys = list(self._lost_keys())
-        if about_keys or questions:
-            raise asking(*about_keys, *questions)
-
-    def _lost_keys(self) -> Iterator[Question]:
-        """Ask if a nested JSON list has lost its location or direction, and would use a default."""
-        present = Columns(self.headings, self.wanted).choose(self.layout.columns).cells
-        if not self._outer or not present:
-            return
-        for role in ("location", "direction"):
-            label = self.heading_for(role)
-            if label and role not in present:
-                text = Message("the layout's column {label!r:.60} is not in the file", label=label)
-                yield Question("missing_column", role, text, (ignore(label),))
+        """Ask the questions that are left after the last row."""
+        if questions:
+            raise asking(*questions)
 
     def new_column(self, label: str) -> Question:
         """Return the question about a heading that the layout lacks. Free roles come first."""

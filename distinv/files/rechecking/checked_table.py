@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence, Set
+from collections.abc import Callable, Container, Iterator, Sequence, Set
 from functools import lru_cache
 from itertools import islice
 from typing import Any
@@ -12,28 +12,32 @@ from attrs import define, evolve, field
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import Columns
+from distinv.files.reading.columns import Columns, ignore
 from distinv.files.reading.corrections import EMPTY, SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
-from distinv.files.reading.table import READERS_MAX, Table
-from distinv.files.rechecking.ignored_columns import IgnoredColumns, undecided
-from distinv.files.suggesting.headings import direction_of, matches
+from distinv.files.reading.table import READERS_MAX
+from distinv.files.rechecking.headings import DESCRIPTIVE_ROLES, add_column, may_add
+from distinv.files.rechecking.ignored_columns import doubting_reader, undecided, weigh
+from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
-from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.suggesting.statuses import MEANINGS, meaning_of
 from distinv.files.suggesting.topics import topic_of
+from distinv.files.suggesting.watched_table import WatchedTable
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
 
 @define
-class CheckedTable(Table):
+class CheckedTable(WatchedTable):
     """A file that is imported by a layout."""
 
-    _ignored: IgnoredColumns = field(init=False)
-    _usable_rows: UsableRowCheck = field(init=False)
-    _default_location: DefaultLocationCheck = field(init=False)
+    _doubting_readers: Callable[[RowReader], RowReader] = field(
+        factory=lambda: lru_cache(READERS_MAX)(doubting_reader)
+    )
+    _new_keys: dict[str, None] = field(factory=dict)
+    """The keys of JSON objects that have a value, but are not in the layout."""
+    _has_added_keys: bool = False
     _has_skipped: bool = False
     _trusts_outgoing_words: bool = False
 
@@ -106,10 +110,6 @@ class CheckedTable(Table):
         return role == IGNORE
 
     def rows(self) -> Iterator[Row]:
-        """Yield the rows. The checks start afresh, because a file is read several times."""
-        self._ignored = IgnoredColumns(self)
-        self._usable_rows = UsableRowCheck(self, self._lack_of)
-        self._default_location = DefaultLocationCheck(self)
         # A positive `Sale` among signed lines may be a reversal, and a delivery with the status
         # `Shipped` is on its way in.
         is_signed = any(word.endswith(SIGNED) for word in self.layout.statuses)
@@ -120,19 +120,57 @@ class CheckedTable(Table):
     def _watch(
         self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
     ) -> None:
-        """Pass a line that has been read to the checks that `_finish` concludes."""
-        if reader.columns.unused:
-            super()._watch(row, parts, reader, cells)
-        self._usable_rows.add(row, parts)
-        self._default_location.add(row, parts, cells)
+        """Also note the filled columns that the layout lacks. In JSON, any line can bring one."""
+        super()._watch(row, parts, reader, cells)
+        for position in reader.columns.unused:
+            if cells[position] not in ("", [], {}) and position not in reader.nameless:
+                self._new_keys[reader.columns.label(position)] = None
         if row.skip:
             self._has_skipped = True
-        elif not row.problem and self.layout.heading_row:  # Listed columns are all decided.
-            self._ignored.add(reader, cells, row.values)
+
+    def _doubting(self, reader: RowReader) -> RowReader:
+        return self._doubting_readers(reader)
+
+    def _json_reader(self, keys: list[str]) -> RowReader:
+        """Add the new keys that need no question to the layout, like the columns of a table."""
+        for position in super()._json_reader(keys).columns.unused:
+            label = keys[position].strip()
+            if label and may_add(label, self):
+                add_column(label, self)
+                self._has_added_keys = True
+        return super()._json_reader(keys)
+
+    def _key_questions(self) -> list[Question]:
+        """Ask about the JSON keys that do not fit the layout."""
+        lost = list(self._lost_keys())
+        new = list(self._new_keys)
+        for label, role in self._outer.items():
+            if role:
+                continue
+            if not lost and may_add(label, self):
+                self._warn(Message("ignored the new column {label!r:.60}", label=label))
+            else:
+                new.append(label)
+        # A new key may be the new name of a lost one, so it is asked about first.
+        return [self.new_column(label) for label in new] or lost
+
+    def _lost_keys(self) -> Iterator[Question]:
+        """Ask if no object has a key that matters, while another key may have taken its place."""
+        present = Columns(self.headings, self.wanted).choose(self.layout.columns).cells
+        roles = ["location", "direction"] if self._outer else []
+        if self._has_added_keys:
+            roles = [role for role in self.wanted.all if role not in DESCRIPTIVE_ROLES]
+        for role in roles:
+            label = self.heading_for(role)
+            if present and label and role not in present:
+                text = Message("the layout's column {label!r:.60} is not in the file", label=label)
+                yield Question("missing_column", role, text, (ignore(label),))
 
     def _finish(self, questions: Sequence[Question]) -> None:
-        """Raise AnswerNeeded for the doubts that are left after the last row."""
-        super()._finish([*self._ignored.questions(), *questions])
+        """Raise AnswerNeeded for the contradictions that are left after the last row."""
+        found = weigh(self._evidence, self)
+        self.doubts += found.doubts
+        super()._finish([*self._key_questions(), *found.questions, *questions])
         # A layout may be meant to skip all the lines of some files.
         if not self._has_skipped and not self._has_only_a_remark():
             self._check_usable_rows()
@@ -162,7 +200,7 @@ class CheckedTable(Table):
         """Return whether each line is a charge such as `Tip`, or is void, and so needs no SKU."""
         telling = []
         for position, label in enumerate(self.labels(self.headings)):
-            is_name = matches("name", label) or heading_of(label).endswith("itemname")
+            is_name = heading_of(label).endswith(tuple(GROUPS["name"][0])) or matches("name", label)
             if is_name or self.layout.columns.get(label) in ("name", "status"):
                 telling.append(position)
         for row in self.cell_rows():

@@ -14,15 +14,16 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, ignore, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
+from distinv.files.rechecking.unknown_origins import guess_would_read
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches
-from distinv.files.suggesting.topics import PRICE, names_lot, topic_of
+from distinv.files.suggesting.topics import mentions, names_lot, names_price, subject_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
 from distinv.model import Question
 
-_DESCRIPTIVE_ROLES = ("name", "note")
+DESCRIPTIVE_ROLES = ("name", "note")
 """The roles whose columns can come and go without changing the stock."""
 
 
@@ -91,7 +92,7 @@ def _take_headings_from_layout(table: Table) -> None:
 
 
 def _compare_columns(table: Table) -> None:
-    """Ask about missing and new columns, unless they evidently leave the stock alone."""
+    """Ask about missing columns, and about new ones that are recognized."""
     present = positions_of(table.layout.columns, table.headings)
     new = []
     for position, label in enumerate(labels_of(table.headings)):
@@ -102,11 +103,11 @@ def _compare_columns(table: Table) -> None:
     questions = [_ask_about_missing(label, new, table) for label in missing]
     if any(questions):  # Their answers may account for the new columns.
         raise asking(*filter(None, questions))
-    doubtful = [label for label in new if not _is_harmless(label, table)]
+    doubtful = [label for label in new if not may_add(label, table)]
     if doubtful:
         raise asking(*map(table.new_column, doubtful))
     for label in new:
-        _add_column(label, table)
+        add_column(label, table)
 
 
 def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question | None:
@@ -123,7 +124,7 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
         return Question("missing_column", role, text)
     if role == IGNORE:
         return None
-    if role in _DESCRIPTIVE_ROLES and layout.is_guess(f"columns.{label}") and not new:
+    if role in DESCRIPTIVE_ROLES and layout.is_guess(f"columns.{label}") and not new:
         return None
     answers = [
         answer(Message("use {label!r:.60}", label=other), columns={label: "", other: role})
@@ -134,32 +135,32 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
     return Question("missing_column", role, text, tuple(answers))
 
 
-def _is_harmless(label: str, table: Table) -> bool:
-    """Return whether a new column, such as `Price`, would change nothing without a layout."""
-    layout = table.layout
-    if table.has_handwritten_layout or not table.options.guess:
+def may_add(label: str, table: Table) -> bool:
+    """Return whether a new column needs no question, because its heading gives it no role."""
+    if not table.options.guess or table.has_scans:  # A file of scans may have gained quantities.
         return False
-    if layout.scans or layout.repeated_lines == "add":
-        return False  # The column may hold the quantity, or tell the repeated lines apart.
-    if layout.grouped or system_of(table.headings):
-        return topic_of(label) == "money"  # A shop system gives other headings its own meaning.
-    roles = {*table.wanted.all, "quantity", "on_hand"}.difference(_DESCRIPTIVE_ROLES)
+    if table.layout.repeated_lines == "add" and mentions(label, "topic_period"):
+        return False  # The repeated lines may now be the same stock on several days.
+    if system_of(table.headings) and guess_would_read(label, table):
+        return False
+    roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES)
     if names_lot(label) or heading_of(label) in map(heading_of, roles):
         return False
     if any(matches(role, label) for role in roles if role in GROUPS):
         return False
-    return topic_of(label) in ("other", "money")
+    # The later checks trust a chosen quantity, but the person chose it without seeing this one.
+    return subject_of(label) not in ("shipped", "received", "counted", "recounted", "closing")
 
 
-def _add_column(label: str, table: Table) -> None:
-    """Add a harmless column to the layout as a guess, so that its values are still checked."""
+def add_column(label: str, table: Table) -> None:
+    """Add a column to the layout as a guess, so that its values are still checked."""
     layout = table.layout
     role = IGNORE
-    for candidate in _DESCRIPTIVE_ROLES:
+    for candidate in DESCRIPTIVE_ROLES:
         is_free = candidate in table.wanted.all and candidate not in layout.columns.values()
         if is_free and matches(candidate, label):
             role = candidate
-    if PRICE.search(label) and topic_of(label) == "money":
+    if names_price(label):
         layout = evolve(layout, prices=(*layout.prices, label))
     table.layout = evolve(
         layout,

@@ -9,20 +9,15 @@ The origin of each `ignore` decides what follows from a doubt:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import lru_cache
-from typing import Any
-
 from attrs import evolve
 
 from distinv._util.messages import Message
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
-from distinv.files.reading.table import READERS_MAX, Table
-from distinv.files.rechecking.unknown_origins import has_mostly_locations, is_likely_accident
+from distinv.files.reading.table import Table
+from distinv.files.rechecking.unknown_origins import is_likely_accident
 from distinv.files.suggesting.columns import system_of
-from distinv.files.suggesting.evidence import Evidence
-from distinv.files.suggesting.summaries import ColumnSummary
+from distinv.files.suggesting.evidence import Evidence, Findings
 from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import heading_of
@@ -70,73 +65,46 @@ def _accounted_for(layout: Layout, system: System | None) -> set[str]:
     return headings
 
 
-class IgnoredColumns:
-    """Watches the ignored columns during one reading of a file."""
-
-    def __init__(self, table: Table) -> None:
-        self._table = table
-        self._evidence = Evidence(table)
-        self._doubting_reader = lru_cache(READERS_MAX)(_doubting_reader)
-
-    def add(self, reader: RowReader, cells: Sequence[Any], values: dict[str, Any]) -> None:
-        """Collect a row's ignored `cells`, which `questions` weighs against the `values` read."""
-        self._evidence.add(self._doubting_reader(reader), cells, values)
-
-    def questions(self) -> list[Question]:
-        """Return the doubts that must stop the import, and add the others to the table's notes."""
-        table = self._table
-        questions = []
-        for question in self._evidence.questions():
-            if self._must_ask(question):
-                questions.append(question)
-                continue
-            note: str = Message("{doubt}, but the layout ignores it", doubt=question.text)
-            if question.kind == "competing_columns":
-                note = question.text  # This names two columns, of which the layout reads one.
-            if note not in table.notes:
-                table.notes.append(note)
-        return questions
-
-    def _must_ask(self, question: Question) -> bool:
-        """Return whether a doubt about a column stops the import, instead of becoming a note."""
-        layout = self._table.layout
-        offered: dict[str, str] = question.answers[0].options.get("columns", {})
-        # A question between two columns has their role as its subject, and offers the unread first.
-        heading = next(iter(offered)) if question.kind == "competing_columns" else question.subject
-        label = _label_in(layout, heading)
-        column = self._evidence.summary(heading)
-        if label is not None and layout.is_guess(f"columns.{label}"):
-            if column and label in layout.free_text and offered.get(heading) == "location":
-                return not _is_namesake_of_location(column, self._table)
-            return True
-        if self._table.has_handwritten_layout:
-            return False
-        if label is None:  # Layouts without origins do not list an answer about a nameless column.
-            return any(entry.startswith("columns.") for entry in layout.guessed)
-        if column is None:
-            return False
-        return is_likely_accident(column, offered.get(heading, ""), self._table)
+def weigh(evidence: Evidence, table: Table) -> Findings:
+    """Return the findings about a file's ignored columns, as the layout's origins modify them."""
+    found = evidence.findings()
+    weighed = Findings()
+    for doubt in found.doubts:
+        if not table.has_handwritten_layout or _is_guess(doubt.subject, table.layout):
+            weighed.doubts.append(doubt)
+    for question in found.questions:
+        if _must_ask(question, evidence, table):
+            weighed.questions.append(question)
+            continue
+        note: str = Message("{doubt}, but the layout ignores it", doubt=question.text)
+        if question.kind == "competing_columns":
+            note = question.text  # This names two columns, of which the layout reads one.
+        table.notes.append(note)
+    return weighed
 
 
-def _doubting_reader(reader: RowReader) -> RowReader:
+def _must_ask(question: Question, evidence: Evidence, table: Table) -> bool:
+    """Return whether a contradiction stops the import, instead of becoming a note."""
+    offered: dict[str, str] = question.answers[0].options.get("columns", {})
+    # A question between two columns has their role as its subject, and offers the unread first.
+    heading = next(iter(offered)) if question.kind == "competing_columns" else question.subject
+    if _is_guess(heading, table.layout):
+        return True
+    column = evidence.summary(heading)
+    is_listed = bool(positions_of(table.layout.columns, [heading]))
+    if table.has_handwritten_layout or column is None or not is_listed:
+        return False
+    return is_likely_accident(column, offered.get(heading, ""), table)
+
+
+def _is_guess(heading: str, layout: Layout) -> bool:
+    """Return whether the layout records that nobody chose to ignore a column."""
+    for label in positions_of(layout.columns, [heading]):  # Origins use the layout's spelling.
+        return layout.is_guess(f"columns.{label}")
+    # Layouts without origins do not list an answer about a nameless column.
+    return any(entry.startswith("columns.") for entry in layout.guessed)
+
+
+def doubting_reader(reader: RowReader) -> RowReader:
     """Return a reader for the same headings, which shows `Evidence` the columns to judge."""
     return RowReader(undecided(reader.columns, reader.layout, with_unknown=True), reader.layout)
-
-
-def _label_in(layout: Layout, heading: str) -> str | None:
-    """Return the layout's spelling of a heading, or None. Origins are recorded only under that."""
-    return next(iter(positions_of(layout.columns, [heading])), None)
-
-
-def _is_namesake_of_location(column: ColumnSummary, table: Table) -> bool:
-    """Return whether a value only shares a branch's name, as a customer's `City` may.
-
-    The column held other words in the first file. Under an unknown heading, those may have been
-    another name for the default location, so the import must ask.
-    """
-    if not column.has_few_values:
-        return True
-    if has_mostly_locations(column, table):
-        return column.is_descriptive and column.rows == 1
-    # Orders describe their customers under all sorts of headings.
-    return column.is_descriptive or table.kind == "orders"

@@ -105,7 +105,8 @@ def _add_known(columns: Columns) -> None:
 def _open_roles(columns: Columns) -> list[str]:
     """Return the roles that a heading alone can still give to a column."""
     settled = {role for role in columns.cells if role not in SEVERAL}
-    settled |= {"variant", "lot"}  # Only the user extends a SKU, and lots are found later.
+    # Only the user extends a SKU or adds packs, and lots are found later.
+    settled |= {"variant", "packs", "lot"}
     if columns.wanted.subject == "changes":  # `evidence` asks about a status that matters.
         settled.add("status")
     if columns.by_location:
@@ -182,7 +183,7 @@ def _location_columns(
 ) -> dict[int, str]:
     """Return the location of each column that is named after one. Their total is ignored.
 
-    Raises AnswerNeeded if a column is ambiguous, or if its heading looks like an unknown location.
+    Raises AnswerNeeded if a column is ambiguous. With `create`, unknown headings are new locations.
     """
     existing = {heading_of(location): location for location in locations}
     found = {}
@@ -202,9 +203,7 @@ def _location_columns(
         if matches("location", columns.headings[position]):
             return {}  # A heading like "Shop" means "Location" here; it does not name a location.
         raise asking(_ask_which_stock(quantity, columns.label(position), location))
-    if unknown and not create:
-        raise asking(_ask_about_new_locations(next(iter(found.values())), [*unknown.values()]))
-    return found | unknown
+    return found | unknown if create else found
 
 
 def _stock_of_existing_locations(
@@ -250,24 +249,6 @@ def _ask_which_stock(plain: str, placed: str, location: str) -> Question:
         answer(Message("read only {label!r:.60}", label=plain), columns=only_plain),
     )
     return Question("column", plain, text, answers)
-
-
-def _ask_about_new_locations(location: str, labels: Sequence[str]) -> Question:
-    """Ask whether the unknown headings beside that of an existing location are locations too.
-
-    `South` beside `North` may be a new branch whose stock would be lost, or an unrelated figure.
-    """
-    text = Message(
-        "column {location!r} is named after a location, but these columns match no location: "
-        "{labels:.200}",
-        location=location,
-        labels=", ".join(map(repr, labels)),
-    )
-    answers = (
-        answer(Message("create these locations"), create=True),
-        answer(Message("ignore these columns"), columns=dict.fromkeys(labels, "")),
-    )
-    return Question("column", labels[0], text, answers)
 
 
 # --- shop systems -----------------------------------------------------------------------------

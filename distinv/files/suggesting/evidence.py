@@ -1,15 +1,13 @@
-"""Decide which of the ignored columns must stop an import that has no layout.
+"""Decide which of the ignored columns stop an import, and which are only reported.
 
-A column stops the import if it holds known words for a status, a direction or a location, or if
-its heading names something that changes the result. Unknown words and numbers under an unknown
-heading are not enough, because they differ from day to day. Such a column is merely unconfirmed.
+A column stops the import only if its heading is recognized, and its values contradict what would be
+booked. Any other column that may matter is a doubt, which the report names.
 
 This module summarizes the rows. The `*_doubts` modules hold the rules that judge the summaries.
 """
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from itertools import compress
@@ -27,21 +25,28 @@ from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.statuses import meaning_of
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import Topic, topic_of
+from distinv.files.suggesting.topics import Subject, subject_of
 from distinv.files.words import flag_of, heading_of
 from distinv.model import MAIN, Question
 
 CHUNK_ROWS = 1_000
 """Number of rows that are summarized together, which is much faster than one at a time."""
 
-_FOREIGN_CODE = re.compile(r"parent|supplier|vendor|manufact|old|alt|related|component|fnsku")
-"""Matches a heading such as `Supplier SKU`, whose codes are not those of the line's item."""
+
+@define
+class Findings:
+    """The verdict on the ignored columns."""
+
+    questions: list[Question] = Factory(list)
+    """The recognized contradictions, which stop the import."""
+    doubts: list[Question] = Factory(list)
 
 
 @define
 class _Chunk:
     """Rows with the same headings that have not been summarized yet."""
 
+    numbers: list[int] = Factory(list)
     cells: list[Sequence[Any]] = Factory(list)
     values: list[dict[str, Any]] = Factory(list)
 
@@ -69,34 +74,36 @@ class Evidence:
         if reader not in self._chunks:
             self._chunks[reader] = _Chunk()
         chunk = self._chunks[reader]
+        chunk.numbers.append(self._file.rows)
         chunk.cells.append(cells)
         chunk.values.append(values)
         # JSON has a chunk for each set of keys. They share the limit, to bound the memory.
         if len(chunk.cells) * len(self._chunks) >= CHUNK_ROWS:
             self._summarize_chunks()
 
-    def questions(self) -> list[Question]:
-        """Return a question for each column that must stop the import."""
+    def findings(self) -> Findings:
+        """Return at most one question or doubt for each column, since it can have only one role."""
         self._summarize_chunks()
+        file = self._file
+        found = Findings()
+        columns = [column for column in self._columns.values() if _may_matter(column)]
+        for column in columns:
+            if question := quantity_doubts.ask_if_loose_units(column, columns, file):
+                return Findings([question])  # The answer also settles the pack size.
         location_columns = []
-        balances = []
-        questions = []
-        for column in self._columns.values():
-            if location_doubts.may_hold_stock_of_location(column, self._file):
+        for column in columns:
+            if location_doubts.holds_stock_of_location(column, file):
                 location_columns.append(column)
-            elif _may_matter(column) and (question := self._first_doubt(column)):
-                questions.append(question)
-            elif quantity_doubts.may_be_balance(column):
-                balances.append(column)
-        # One answer settles each of these groups.
-        if balances:
-            questions.insert(0, quantity_doubts.ask_for_balance(balances))
-        if location_columns:
-            questions.insert(0, location_doubts.ask_per_location(location_columns, self._file))
-        return questions
+            elif question := self._contradiction(column):
+                found.questions.append(question)
+            elif doubt := self._doubt(column):
+                found.doubts.append(doubt)
+        if location_columns:  # One answer settles them all.
+            found.questions.insert(0, location_doubts.ask_per_location(location_columns, file))
+        return found
 
     def summary(self, label: str) -> ColumnSummary | None:
-        """Return the summary from which `questions` judged a column, or None if there is none."""
+        """Return the summary from which `findings` judged a column, or None if there is none."""
         return self._columns.get(label)
 
     def status_words(self, label: str) -> list[str] | None:
@@ -106,23 +113,38 @@ class Evidence:
         """
         column = self._columns.get(label)
         if column is None:  # No row had an effect, so the heading alone decides.
-            column = ColumnSummary(label, topic_of(label), self._table.columns)
+            column = ColumnSummary(label, subject_of(label), self._table.columns)
         if not column.has_few_values or not status_doubts.holds_line_status(column):
             return None
         return [value.strip() for value in column.signs_by_value if value.strip()]
 
-    def _first_doubt(self, column: ColumnSummary) -> Question | None:
-        """Return at most one question about a column, because it can have only one role."""
+    def _contradiction(self, column: ColumnSummary) -> Question | None:
+        """Ask about a column whose heading is recognized, if its values would change the result."""
         file = self._file
         if _may_hold_skus(column):
             return competition("sku", [column.label, column.heading_for("sku")])
         if not file.wanted.amount:  # A list of items changes no stock.
             return None
-        return (
+        question = (
             location_doubts.ask_if_location(column, file)
             or quantity_doubts.ask_if_packs(column, file)
             or quantity_doubts.ask_if_second_quantity(column, file)
+        )
+        if question is None and status_doubts.is_headed_as_status(column):
+            return status_doubts.ask_if_status(column, file)
+        return question
+
+    def _doubt(self, column: ColumnSummary) -> Question | None:
+        """Return the doubt about a column whose values would matter under the right heading."""
+        file = self._file
+        if not file.wanted.amount or column.is_from_system:
+            return None
+        if column.label in (column.heading_for("reason"), column.heading_for("note")):
+            return None
+        return (
+            location_doubts.doubt_location(column, file)
             or status_doubts.ask_if_status(column, file)
+            or quantity_doubts.doubt_numbers(column, file)
         )
 
     def _summarize_chunks(self) -> None:
@@ -138,6 +160,7 @@ class Evidence:
         signs = {amount: _sign_of(amount) for amount in set(amounts)}
         file.has_negatives |= -1 in signs.values()
         file.has_locations |= any("location" in values for values in chunk.values)
+        file.first_quantities |= _first_numbers(chunk, amounts)
         adds_sellable = []
         if file.kind == "receive":
             for values, amount in zip(chunk.values, amounts, strict=True):
@@ -152,8 +175,7 @@ class Evidence:
             _compare_with_amounts(column, texts, amounts, signs)
             if column.has_few_values:
                 column.sellable_values.update(compress(texts, adds_sellable))
-            if quantity_doubts.needs_closeness(column, file):
-                _measure_closeness(column, texts, amounts)
+            column.first_numbers |= _first_numbers(chunk, texts)
             # A price in JSON has a decimal point in every country.
             if column.label in reader.layout.prices and not self._table.is_json:
                 self._table.number_format.note_prices([cells[position] for cells in chunk.cells])
@@ -181,10 +203,10 @@ class Evidence:
         """Return a column's summary, which JSON objects with different keys share by its label."""
         label = reader.columns.label(position)
         if label not in self._columns:
-            topic: Topic = "other"  # A reason or a note is judged only by its words.
+            subject: Subject = "label"  # A reason or a note is judged only by its words.
             if position in reader.columns.unused:
-                topic = topic_of(reader.headings[position])
-            self._columns[label] = ColumnSummary(label, topic, reader.columns)
+                subject = subject_of(reader.headings[position])
+            self._columns[label] = ColumnSummary(label, subject, reader.columns)
         return self._columns[label]
 
 
@@ -201,31 +223,33 @@ def _sign_of(amount: str) -> int:
 def _compare_with_amounts(
     column: ColumnSummary, texts: Sequence[str], amounts: Sequence[str], signs: dict[str, int]
 ) -> None:
-    """Record the sign of the quantity beside each value, and whether a number differs from it.
+    """Record the sign of the quantity beside each value, and count the numbers that differ.
 
     Both avoid needless questions: "out" is harmless beside negative quantities, and so is a column
     that only repeats the quantity.
     """
-    if not column.has_few_values and (column.differs or not column.numbers):
+    if not column.has_few_values and not column.may_hold_quantities:
         return  # More rows would add nothing to the summary.
-    distinct_pairs = dict.fromkeys(zip(texts, amounts, strict=True))
-    for text, amount in distinct_pairs:
+    for (text, amount), rows in Counter(zip(texts, amounts, strict=True)).items():
         if column.has_few_values:
             column.signs_by_value.setdefault(text, set()).add(signs[amount])
         number = number_of(text)
-        if number is not None and number != (number_of(amount) or 0):
-            column.differs = True
+        if number is None or number == (number_of(amount) or 0):
+            continue
+        if not column.differing_rows:
+            column.first_difference = text, amount
+        column.differing_rows += rows
 
 
-def _measure_closeness(column: ColumnSummary, texts: Sequence[str], amounts: Sequence[str]) -> None:
-    """Compare each number with the quantity beside it. Equal pairs are parsed only once.
-
-    Numbers that stay near the quantity may be its correction, unlike prices or ids.
-    """
-    for (text, amount), rows in Counter(zip(texts, amounts, strict=True)).items():
-        number = number_of(text)
-        if number is not None:
-            column.closeness.add(number, number_of(amount) or 0, rows)
+def _first_numbers(chunk: _Chunk, texts: Sequence[str]) -> dict[int, float]:
+    """Return the numbers among a column's `texts` that are in the first rows of the file."""
+    numbers = {}
+    for row, text in zip(chunk.numbers, texts, strict=True):
+        if row > CHUNK_ROWS:
+            break
+        if (number := number_of(text)) is not None:
+            numbers[row] = number
+    return numbers
 
 
 def _may_matter(column: ColumnSummary) -> bool:
@@ -239,16 +263,13 @@ def _may_matter(column: ColumnSummary) -> bool:
 
 
 def _may_hold_skus(column: ColumnSummary) -> bool:
-    """Return whether a heading mentions a SKU, while the SKUs come from a vaguer heading.
+    """Return whether a heading names the SKU, while the SKUs come from a vaguer heading.
 
     If `Item` is read while `Shop SKU` is ignored, the stock may be booked under the wrong codes.
     """
-    name = heading_of(column.label)
-    if "sku" not in name or _FOREIGN_CODE.search(name):
+    if column.subject != "sku" or column.is_decided("sku"):
         return False
-    if column.is_decided("sku") or matches("sku", column.heading_for("sku"), groups=1):
-        return False
-    return column.topic in ("", "other")  # `SKU price` holds no codes.
+    return not matches("sku", column.heading_for("sku"), groups=1)
 
 
 def _has_effect(values: dict[str, Any]) -> bool:

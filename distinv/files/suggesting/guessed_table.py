@@ -3,46 +3,42 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from attrs import Factory, define, evolve, field
+from attrs import define, evolve, field
 
 from distinv._util.messages import Message, term
 from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
-from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
-from distinv.files.reading.row_reader import Row, RowReader
-from distinv.files.reading.table import INHERITED, OUTER, Table
+from distinv.files.reading.row_reader import RowReader
+from distinv.files.reading.table import INHERITED, OUTER
 from distinv.files.suggesting.columns import find_columns
-from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.missing_columns import missing_questions
-from distinv.files.suggesting.places import means_main, mentions_place, mentions_stock, resembles
+from distinv.files.suggesting.places import mentions_place, mentions_stock
 from distinv.files.suggesting.roles_by_values import are_days, column_with_skus, date_position
-from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck, sample_rows
+from distinv.files.suggesting.row_checks import sample_rows
 from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
-from distinv.files.suggesting.topics import PRICE, is_lot_detail, names_lot, topic_of
+from distinv.files.suggesting.topics import is_lot_detail, names_lot, names_price
+from distinv.files.suggesting.watched_table import WatchedTable
 from distinv.files.words import heading_of, scope_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
 
 @define
-class GuessedTable(Table):
+class GuessedTable(WatchedTable):
     """A file that is imported without a layout. It builds one while it is read."""
 
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
-    _evidence: Evidence = field(init=False, default=Factory(Evidence, takes_self=True))
-    _usable_rows: UsableRowCheck = field(init=False)
-    _default_location: DefaultLocationCheck = field(init=False)
     _harmless_statuses: dict[str, list[str]] = field(factory=dict)
     """The words in each status column of a delivery, if every line is booked."""
     _date_key: str | None = None
@@ -91,7 +87,7 @@ class GuessedTable(Table):
         roles = self._roles_by_label(columns)
         self._note_unconfirmed(columns, roles)
         usual_statuses = USUAL.split() if self.kind == "orders" else []
-        prices = [label for label in roles if PRICE.search(label) and topic_of(label) == "money"]
+        prices = [label for label in roles if names_price(label)]
         return evolve(
             self.layout,
             columns=roles,
@@ -133,7 +129,7 @@ class GuessedTable(Table):
         headings = columns.headings
         if not self.layout.heading_row:
             return
-        if self.is_export or is_exported(headings, is_workbook=not self.is_literal):
+        if self._is_own_export(headings):
             return
         if columns.system and columns.system.source:  # A source confirms the system's format.
             return
@@ -144,6 +140,9 @@ class GuessedTable(Table):
         for label, role in roles.items():
             if label not in certain and heading_of(label) != heading_of(role):
                 self.unconfirmed.setdefault(label, role)
+
+    def _is_own_export(self, headings: Sequence[str]) -> bool:
+        return self.is_export or is_exported(headings, is_workbook=not self.is_literal)
 
     def _completed_layout(self, in_units: bool | None) -> Layout:
         """Return the layout to save, with the keys around a JSON list and harmless statuses."""
@@ -164,34 +163,7 @@ class GuessedTable(Table):
         if self.options.decimal:  # Prices that were never compared with it must not contradict it.
             compared = [label for label in layout.prices if self._evidence.summary(label)]
             layout = evolve(layout, prices=tuple(compared))
-        free_text = [
-            label for label, role in roles.items() if role == IGNORE and self._is_free_text(label)
-        ]
-        return evolve(layout, columns=roles, statuses=statuses, free_text=tuple(free_text))
-
-    def _is_free_text(self, label: str) -> bool:
-        """Return whether a column holds words that are not locations, as towns or names do.
-
-        The layout records this, so that a customer's town in a later file is not taken for the
-        branch of the same name.
-        """
-        if topic_of(label) == "place" or mentions_place(label):
-            return False
-        column = self._evidence.summary(label)
-        if column is None:  # Without rows, only the heading could have pointed to locations.
-            return True
-        words = [
-            value
-            for value in column.signs_by_value
-            if not is_blank(value) and number_of(value) is None
-        ]
-        for word in words:
-            is_existing = any(resembles(word, location) for location in self.locations)
-            if is_existing or means_main(word) or mentions_place(word):
-                return not column.has_few_values
-        if len(words) == 1 and column.rows > 1:  # This may be what the file calls its location.
-            return column.is_descriptive
-        return bool(words)
+        return evolve(layout, columns=roles, statuses=statuses)
 
     def meaning_of(self, key: str) -> Meaning | None:
         """Return the built-in meaning of an order status, and keep it in the layout for later."""
@@ -258,6 +230,9 @@ class GuessedTable(Table):
         # Once an object has shown a shop system's format, the layout keeps that format's settings.
         settings = self.layout if self.layout.grouped else suggested
         self.layout = evolve(settings, columns=self._merged_roles(suggested.columns))
+        if isinstance(self.options.columns, Mapping):  # An object may omit its empty packs.
+            packs = {key: role for key, role in self.options.columns.items() if role == "packs"}
+            suggested = evolve(suggested, columns={**suggested.columns, **packs})
         return RowReader(columns, suggested)
 
     def _merged_roles(self, new_roles: Mapping[str, str]) -> dict[str, str]:
@@ -279,30 +254,16 @@ class GuessedTable(Table):
 
     # --- checking the suggestion against the rows -----------------------------------------------
 
-    def rows(self) -> Iterator[Row]:
-        """Yield the rows. The checks start afresh, because a file is read several times."""
-        self._evidence = Evidence(self)
-        self._usable_rows = UsableRowCheck(self, self._lack_of)
-        self._default_location = DefaultLocationCheck(self)
-        return super().rows()
-
-    def _watch(
-        self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
-    ) -> None:
-        """Pass a line that has been read to the checks that `_finish` concludes."""
-        self._usable_rows.add(row, parts)
-        self._default_location.add(row, parts, cells)
-        # A user who lists the columns has decided which ones to ignore.
-        if not row.problem and not row.skip and not self.is_listed:
-            self._evidence.add(reader, cells, row.values)
-
     def _finish(self, questions: Sequence[Question]) -> None:
         """Raise AnswerNeeded for the doubts left after the last row, the most basic ones first."""
         if self._lacks_json_keys():
             columns = self._columns_of_file()
             super()._finish(missing_questions(0, columns, sample_rows(self), self.locations))
         self._usable_rows.check(self._columns_of_file)
-        questions = [*self._evidence.questions(), *questions]
+        found = self._evidence.findings()
+        if not self._is_own_export(self.headings):
+            self.doubts += found.doubts
+        questions = [*found.questions, *questions]
         asked = {question.subject for question in questions}
         for label, role in self.unconfirmed.items():
             if label in asked:

@@ -1,4 +1,4 @@
-"""Ask about an ignored column that may say where the stock is.
+"""Judge an ignored column that may say where the stock is.
 
 Without such a column, the lines of several branches would all be booked at one location. It either
 names the location of each line, or holds the quantities of the location in its heading.
@@ -15,33 +15,26 @@ from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
+from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import flag_of
 from distinv.model import MAIN, Question
 
 
-def may_hold_stock_of_location(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a heading such as `Stock North` stands for one of several locations."""
+def holds_stock_of_location(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a heading such as `Stock North` or `Depot 2` stands for one location."""
     label = column.label
-    amount = file.wanted.amount
-    if not amount or not column.numbers:
+    if not file.wanted.amount or not column.numbers:
         return False
     if column.is_from_system or "location" in column.columns.cells:
         return False  # The file tells its locations apart in another way.
     if label in file.branches or places.existing_place(label, file.locations):
         return True
-    if places.possible_place(label):  # The word beside "stock" could mean anything.
-        return places.mentions_place(label) or _reads_stock_of_location(column, amount)
-    # A heading such as `Depot East` has no word for stock, so its values must look like stock.
-    is_named = places.mentions_place(label) and not column.topic
-    return is_named and amount == "on_hand" and column.holds_counts
-
-
-def _reads_stock_of_location(column: ColumnSummary, amount: str) -> bool:
-    """Return whether the quantity in use is headed by a location, which suggests others like it."""
-    if column.columns.by_location:
-        return True
-    heading = column.heading_for(amount)
-    return not matches("quantity", heading) and bool(places.possible_place(heading))
+    if column.marks_reversals and column.columns.by_location:  # Such goods often have their own.
+        return bool(places.possible_place(label))
+    if column.subject != "place":
+        return False
+    is_numbered = label[-1].isdigit() and file.wanted.subject == "stock"
+    return is_numbered or bool(places.possible_place(label))
 
 
 def ask_per_location(candidates: Sequence[ColumnSummary], file: FileSummary) -> Question:
@@ -63,52 +56,70 @@ def ask_per_location(candidates: Sequence[ColumnSummary], file: FileSummary) -> 
 
 
 def ask_if_location(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Ask about a column whose values or heading suggest that it names each line's location."""
+    """Ask about a column whose heading and values say that it names each line's location."""
+    names = _existing_names(column, file)
+    if column.subject == "place":
+        is_website = any("://" in value or "www." in value for value in column.signs_by_value)
+        holds_locations = bool(names) or (not is_website and _could_change_location(column, file))
+    elif column.is_from_system:
+        return None
+    elif column.subject in ("whereabouts", "marker"):
+        if not topic_of(column.label) and not file.has_locations:
+            names = names or places.naming_places(column.words, file.branches)
+        holds_locations = bool(names)
+    elif column.subject == "town":  # A customer's town may share the name of a branch.
+        is_typical = column.rows > 1 and has_mostly_locations(column, file.locations)
+        holds_locations = bool(names) and is_typical
+    else:
+        return None
+    return _ask(column, file, names) if holds_locations else None
+
+
+def doubt_location(column: ColumnSummary, file: FileSummary) -> Question | None:
+    """Return the doubt about any other column that may name locations, or hold the stock of one."""
+    is_unknown = topic_of(column.label) not in ("other", "money")
+    if column.columns.by_location and column.may_hold_quantities and is_unknown:
+        return ask_per_location([column], file)
+    if file.has_locations or column.heading_for("location"):
+        return None
+    names = _existing_names(column, file)
+    if not names and is_unknown:
+        names = places.naming_places(column.words, file.branches)
+    return _ask(column, file, names) if names else None
+
+
+def has_mostly_locations(column: ColumnSummary, locations: Sequence[str]) -> bool:
+    """Return whether most words name existing locations, which a list of towns rarely does."""
+    words = set(map(folded, column.words))
+    return 2 * len(words.intersection(map(folded, locations))) > len(words)
+
+
+def _existing_names(column: ColumnSummary, file: FileSummary) -> list[str]:
+    """Return the values that are the names of existing branches."""
+    existing = set(map(folded, file.branches))
+    names = [word for word in column.words if folded(word) in existing]
+    names += column.locations
+    if column.subject == "place":
+        return names
+    # Any number could equal the name of a numbered location.
+    return [name for name in names if number_of(name) is None]
+
+
+def _ask(column: ColumnSummary, file: FileSummary, names: Sequence[str]) -> Question | None:
+    """Offer to read a column as the location, unless the locations are settled."""
     label = column.label
     if column.columns.by_location or (file.has_locations and column.is_decided("location")):
         return None
-    if label == column.heading_for("note"):  # A note may mention any location.
-        return None
-    names = _location_names(column, file)
+    if used := column.heading_for("location"):
+        return competition("location", [label, used])
+    doubt = Message("column {label!r:.60} may contain locations", label=label)
     if names:
         doubt = Message(
             "column {label!r:.60} contains location names, such as {name!r:.60}",
             label=label,
             name=min(names),
         )
-    elif _is_headed_as_location(column) and _could_change_location(column, file):
-        doubt = Message("column {label!r:.60} may contain locations", label=label)
-    else:
-        return None
-    if used := column.heading_for("location"):
-        return competition("location", [label, used])
     return column.ask(doubt, {"location": Message("read it as the location")})
-
-
-def _location_names(column: ColumnSummary, file: FileSummary) -> list[str]:
-    """Return the values that are existing locations, or else those that sound like locations."""
-    if column.is_from_system and column.topic == "other":
-        return []  # A shop system does not write its locations under a heading such as `Vendor`.
-    existing = set(map(folded, file.branches))
-    names = [word for word in column.words if folded(word) in existing]
-    if column.is_descriptive and names != column.words:
-        # Under a heading such as `Category`, some words may resemble a location by accident.
-        names = []
-    names += column.locations
-    if column.topic != "place":  # Any number could equal the name of a numbered location.
-        names = [name for name in names if number_of(name) is None]
-    if names or column.topic or file.has_locations:
-        return names
-    return places.naming_places(column.words, file.branches)
-
-
-def _is_headed_as_location(column: ColumnSummary) -> bool:
-    """Return whether a heading such as `Depot` announces locations, even ones that are new."""
-    if any("://" in value or "www." in value for value in column.signs_by_value):
-        return False  # This `Site` or `Shop` is a website.
-    if column.topic == "place":
-        return True
-    return places.ends_in_place(column.label) and not column.is_from_system
 
 
 def _could_change_location(column: ColumnSummary, file: FileSummary) -> bool:

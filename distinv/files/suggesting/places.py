@@ -113,14 +113,6 @@ def _branches_by_words(locations: tuple[str, ...]) -> dict[tuple[str, ...], str]
     return {_words(name): name for name in locations if name != MAIN and not name.isdigit()}
 
 
-def ends_in_place(heading: str) -> bool:
-    """Return whether a heading such as `Default warehouse` names a kind of location."""
-    if topic_of(heading) not in ("", "count", "status") or mentions_stock(heading):
-        return False  # `Price in store` and `Stock in store` hold no locations.
-    words = _words(heading)
-    return bool(words) and words[-1] in PLACES
-
-
 def existing_place(heading: str, locations: Sequence[str]) -> str:
     """Return the location if a heading has only its name and words for stock, or else "".
 

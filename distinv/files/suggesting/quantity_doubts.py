@@ -1,87 +1,99 @@
-"""Ask about an ignored column that may replace, reduce or multiply the quantity in use."""
+"""Judge an ignored column whose numbers may replace, reduce or multiply the quantity in use."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+import math
+from collections.abc import Iterable
 
 from attrs import evolve
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.suggesting.columns import competition
-from distinv.files.suggesting.headings import CHANGES, GROUPS, direction_of, matches
+from distinv.files.reading.columns import ignore
+from distinv.files.suggesting.headings import CHANGES, GROUPS, matches
 from distinv.files.suggesting.places import mentions_stock
-from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
+from distinv.files.suggesting.statuses import meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import ARRIVED, topic_of, words_in
-from distinv.files.words import FRACTIONAL_UNITS, PACKS, PIECES, TOTALS, heading_of
-from distinv.model import Question
+from distinv.files.suggesting.topics import Subject, mentions, subject_of, topic_of, words_in
+from distinv.files.words import PACKS, PIECES, heading_of, words_for
+from distinv.model import Answer, Question
 
-_PACKS = {*map(heading_of, PACKS)} - {"pair", "pairs", "paar", "set"}  # These are stocked as one.
-_PACK_SIZE = re.compile(r"\d|doz|dutz", re.I)
+_STOCK_RANKS: dict[Subject, int] = {
+    "shipped": -1,
+    "received": -1,
+    "balance": 0,
+    "closing": 1,
+    "counted": 2,
+    "recounted": 3,
+}
+_DELIVERY_RANKS: dict[Subject, int] = {"shipped": 1, "received": 2, "counted": 3, "recounted": 4}
+"""The higher its rank, the closer a quantity is to what is on the shelf. A plain `Qty` has 0."""
+_PACKS = set(map(heading_of, PACKS)) - words_for("mark_stocked_as_one").keys
 _UNIT_HEADINGS = tuple(GROUPS["unit"][0])
-_MEASURES = {*map(heading_of, FRACTIONAL_UNITS | PACKS), "per", "pro", "je"}
-_SHORTFALL = re.compile("backorder|^short(age|fall)?$")
-_BALANCE = re.compile("balance|saldo|solde|avail|verfugbar|dispon")
-_FINAL = re.compile("closing|end(ing)?|final|schluss|after|nachher|new|neu(er?)?|corrected")
-"""Matches the word that makes a quantity the latest one, as in `Closing stock`."""
-_OTHER_TIME = re.compile(
-    "old|alt|last|prev|prior|orig.*|start.*|begin.*|anfangs?|ytd"
-    "|target|ziel|plan.*|forecast.*|requested|po|to|due|open|offen|outstanding|remaining"
-)
-"""Matches the word that makes a quantity a past or a future one, as in `Qty to follow`."""
-_STOCK_FIGURE = re.compile(
-    "free|frei.*|total|gesamt|short|low|alert|threshold|limit|turn.*|cover.*"
-)
-"""Matches the word for a figure that is derived from the stock or limits it, as in `Free stock`."""
-
-
-def ask_if_packs(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Ask about a column that suggests that the quantities count packs instead of pieces.
-
-    A delivery of 3 boxes of 12 would otherwise add 3 pieces instead of 36.
-    """
-    if file.wanted.subject == "stock":  # In a stock list, a pack size only describes the item.
-        return None
-    if column.heading_for("pack_size"):
-        return None
-    label = column.label
-    if column.topic == "pack" and any(number > 1 for number in column.numbers):
-        doubt = Message("column {label!r:.60} may be a pack size", label=label)
-        return column.ask(doubt, {"pack_size": Message("multiply the quantity by it")})
-    if _has_packs_as_units(column) and not column.heading_for("unit"):
-        doubt = Message("column {label!r:.60} may say that the quantities are packs", label=label)
-        return column.ask(doubt, {"unit": Message("read it as the unit")})
-    return None
-
-
-def _has_packs_as_units(column: ColumnSummary) -> bool:
-    """Return whether a word such as "box" is a unit here, and not a part of an item's name."""
-    packs = [word for word in column.words if _PACKS.intersection(words_in(word))]
-    if not packs:
-        return False
-    if column.topic == "pack" or heading_of(column.label).endswith(_UNIT_HEADINGS):
-        return True
-    # Under any other heading, it takes values such as "box of 12" beside "each".
-    others = {word.casefold().strip(" .") for word in column.words if word not in packs}
-    return bool(others) and others <= PIECES and any(map(_PACK_SIZE.search, packs))
+_CONVINCING_ODDS = 12
+"""A pattern counts as evidence if at most one file in this many would have it by coincidence."""
 
 
 def ask_if_second_quantity(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Ask about numbers that may be the true quantity, or a part to deduct from it."""
-    amount = file.wanted.amount
-    used = column.heading_for(amount)
-    if not used or not _is_second_quantity(column, file):
+    """Ask about numbers whose heading makes them the true quantity, or a part to deduct from it."""
+    if not column.quantity_heading or not column.may_hold_quantities:
+        return None
+    if not _is_deduction(column, file) and not _outranks_quantity(column, file):
         return None
     doubt = Message(
         "column {label!r:.60} may be a second quantity beside {used!r:.60}",
         label=column.label,
-        used=used,
+        used=column.quantity_heading,
     )
     question = column.ask(doubt, _deductions(column, file))
+    return evolve(question, answers=(*_as_quantity(column, file), *question.answers))
+
+
+def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
+    """Return the doubt about any other column of numbers that could be the quantity."""
+    label = column.label
+    if not column.quantity_heading or not column.may_hold_quantities or not column.differing_rows:
+        return None
+    if mentions(label, "topic_price", "topic_money") or matches("reorder_point", label):
+        return None
+    if not mentions_stock(label) and not _has_unexplained_numbers(column, file):
+        return None
+    text = Message(
+        "{label!r:.60} differs from {used!r:.60} in {count} of {lines} lines, such as "
+        "{number!r:.20} beside {quantity!r:.20}",
+        label=label,
+        used=column.quantity_heading,
+        count=column.differing_rows,
+        lines=file.rows,
+        number=column.first_difference[0],
+        quantity=column.first_difference[1],
+    )
+    return Question("column", label, text, (*_as_quantity(column, file), ignore(label)))
+
+
+def _has_unexplained_numbers(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return False for ids and weights, and for fractions beside whole quantities."""
+    label = column.label
+    if matches("reference", label):
+        return False
+    if topic_of(label) == "other" and not mentions(label, "topic_plan") and not column.subject:
+        return False
+    has_whole_quantities = all(number.is_integer() for number in file.first_quantities.values())
+    return not has_whole_quantities or all(number.is_integer() for number in column.numbers)
+
+
+def _as_quantity(column: ColumnSummary, file: FileSummary) -> list[Answer]:
+    """Return the answers that read a column as the quantity, the likelier first."""
+    amount = file.wanted.amount
+    used = column.quantity_heading
     instead = answer(Message("read it as the quantity"), columns={used: "", column.label: amount})
-    return evolve(question, answers=(instead, *question.answers))
+    if not column.has_gaps(file):
+        return [instead]
+    # Of two columns with one role, the first filled cell is read.
+    both = answer(
+        Message("read it where it is filled"), columns={column.label: amount, used: amount}
+    )
+    return [both, instead] if column.subject == "recounted" else [instead, both]
 
 
 def _deductions(column: ColumnSummary, file: FileSummary) -> dict[str, str]:
@@ -97,163 +109,132 @@ def _deductions(column: ColumnSummary, file: FileSummary) -> dict[str, str]:
     return {role: text for role, text in offers.items() if not column.heading_for(role)}
 
 
-def _is_second_quantity(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a column's numbers may reduce or replace the quantity in use."""
-    subject = file.wanted.subject
-    amount = file.wanted.amount
-    if column.topic == "reversal":  # A stock level already accounts for returns and damage.
-        return subject != "stock" and column.holds_counts
-    if column.topic == "outflow" and subject == "changes":
-        return column.holds_counts
-    if amount in column.columns.mapped or topic_of(column.heading_for(amount)) == "count":
-        return False  # Nothing outranks the user's choice, or a count.
-    if _may_read_ordered_units(column, file) and _SHORTFALL.search(heading_of(column.label)):
-        return any(column.numbers)
-    return column.differs and _has_rival_heading(column, file)
+def _is_deduction(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a column counts units that the quantity includes, but that did not stay."""
+    if file.wanted.subject == "stock" or not column.holds_counts:
+        return False  # A stock level already accounts for returns and damage.
+    if column.subject == "shortfall":
+        is_chosen = "quantity" in column.columns.mapped
+        return file.kind == "receive" and not column.reads_arrived_units and not is_chosen
+    if column.subject == "outflow":
+        return file.wanted.subject == "changes"
+    return column.marks_reversals
 
 
-def _has_rival_heading(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a heading has as good a claim to be the quantity as the one in use.
-
-    With `Counted` beside `Stock`, only the user knows which of the two figures is to be booked.
-    """
-    name = heading_of(column.label)
-    if column.topic == "count":
-        if file.wanted.subject == "changes":
-            # `New stock` is the result of a change, and negative changes are what a count found.
-            return "stock" not in name and not file.has_negatives
-        return file.wanted.subject == "stock"
-    if column.is_from_system:  # The system's format says which of its quantities is meant.
+def _outranks_quantity(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a column such as `Shipped` or `Recount` corrects the quantity in use."""
+    if file.wanted.amount in column.columns.mapped:  # Nothing outranks the user's choice.
         return False
-    if matches(file.wanted.amount, column.label) or matches("quantity", column.label):
-        return True
-    if _extension_makes_rival(column, file):
-        return True
-    is_accepted = column.topic == "quantity" and "accept" in name
-    return is_accepted and _may_read_ordered_units(column, file)
-
-
-def _may_read_ordered_units(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a delivery's quantity has a heading that leaves open whether it arrived.
-
-    A plain `Qty` may be the ordered units, so `Accepted` or `Backorder` beside it can matter.
-    """
-    return file.kind == "receive" and not ARRIVED.search(column.heading_for("quantity"))
-
-
-# --- a heading that extends the quantity's ----------------------------------------------------
-
-
-def needs_closeness(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a rule compares this column with the quantity, which costs time per row."""
-    if column.is_descriptive or column.is_from_system:
+    is_delivered = column.subject in ("shipped", "received")
+    if not column.differing_rows and not (is_delivered and column.has_gaps(file)):
         return False
-    return bool(_extension(column, file) or _FINAL.search(heading_of(column.label)))
-
-
-def _extension(column: ColumnSummary, file: FileSummary) -> list[str]:
-    """Return the words that a heading adds to the quantity's: `free` for `Free qty` and `Qty`.
-
-    These words tell a rival such as `Qty checked` from a harmless column such as `Qty invoiced`.
-    """
-    used = heading_of(column.heading_for(file.wanted.amount))
-    name = heading_of(column.label)
-    if not used or not (name.startswith(used) or name.endswith(used)):
-        return []
-    used_words = words_in(column.heading_for(file.wanted.amount))
-    words = words_in(column.label)
-    if set(used_words) < set(words):
-        return [word for word in words if word not in used_words]
-    rest = name.replace(used, "", 1)  # The heading is like `Qty 2` or `Gutmenge`.
-    return [rest] if rest else []
-
-
-def _extension_makes_rival(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return whether a column like `Qty checked` may correct `Qty`, or be a part of it."""
-    extension = _extension(column, file)
-    if not extension or column.topic not in ("", "quantity"):
+    if column.numbers == [1] and column.differing_rows > 1:  # The lines are merely ticked off.
         return False
-    if any(_says_what_else(word, file) for word in extension):
-        return False
-    if _may_read_ordered_units(column, file) and ARRIVED.search(column.label):
-        return True
-    if not column.holds_counts:
-        return False
-    # The heading leaves the meaning open, so the numbers must fit.
-    is_part = file.wanted.subject != "stock" and not column.closeness.larger
-    return is_part or column.closeness.looks_like_correction
-
-
-def _says_what_else(word: str, file: FileSummary) -> bool:
-    """Return whether a word shows that a quantity is of no concern to this kind of import.
-
-    Columns such as `Qty per box` or `Old qty` are common, and must not stop the import.
-    """
-    if word in _MEASURES or _OTHER_TIME.fullmatch(word) or topic_of(word) == "other":
-        return True
-    if word in ("invoiced", "billed"):  # An invoice moves no goods.
-        return True
+    used = subject_of(column.quantity_heading)
     if file.wanted.subject == "stock":
-        return _names_movement(word) or bool(_STOCK_FIGURE.fullmatch(word))
-    if mentions_stock(word) and not matches("quantity", word):  # `Qty on hand` is no movement.
-        return True
-    if file.kind == "orders":  # A line is sold as ordered, whatever its progress or the total.
-        return meaning_of(word) == "sold" or word in ("picked", *TOTALS)
-    return False
-
-
-def _names_movement(word: str) -> bool:
-    """Return whether a word is like "in" or "received". A stock level already includes those."""
-    return word in CHANGES or bool(direction_of(word) or ARRIVED.search(word))
-
-
-# --- the balance of a stock report ------------------------------------------------------------
-
-
-def may_be_balance(column: ColumnSummary) -> bool:
-    """Return whether a column may hold today's stock, while a movement or an older one is read."""
-    used = column.heading_for("on_hand")
-    if not used or column.is_decided("on_hand") or topic_of(used) == "count":
-        return False  # Nothing outranks a choice, or a count.
-    if not column.differs or column.topic == "money":
+        ranks = _STOCK_RANKS
+    elif file.kind == "receive" and not file.has_negatives:
+        ranks = _DELIVERY_RANKS
+    else:  # An order is sold as ordered, and an adjustment is what a count has found.
         return False
-    if ARRIVED.search(used):  # `Received` is the stock only in a file that has nothing better.
-        return _could_be_stock(column)
-    name = heading_of(column.label)
-    if not _FINAL.search(name):
+    if column.subject in ranks:
+        return ranks[column.subject] > ranks.get(used, 0)
+    return not used and _names_quantity_too(column)
+
+
+def _names_quantity_too(column: ColumnSummary) -> bool:
+    """Return whether a heading is like `Qty` beside `Stock`, which may be what was counted."""
+    if column.is_from_system or heading_of(column.label) in CHANGES:
         return False
-    noun = _FINAL.sub("", name, count=1)
-    if matches("on_hand", noun) or matches("quantity", noun):
-        return True
-    # A bare `Closing` or a `Closing balance` may also be money, and `New` may be a flag.
-    is_bare = not noun or bool(_BALANCE.fullmatch(noun))
-    return is_bare and column.closeness.looks_like_correction
+    return matches(column.columns.wanted.amount, column.label) or matches("quantity", column.label)
 
 
-def names_balance(heading: str) -> bool:
-    """Return whether a heading is like `Balance` or `Closing stock`, the result of movements."""
-    name = heading_of(heading)
-    if _BALANCE.search(name) or name == "closing":
-        return True
-    return mentions_stock(heading) and any(map(_FINAL.fullmatch, words_in(heading)))
+# --- packs ------------------------------------------------------------------------------------
 
 
-def _could_be_stock(column: ColumnSummary) -> bool:
-    """Return whether a heading names a balance, or is unknown and so may name one."""
+def ask_if_packs(column: ColumnSummary, file: FileSummary) -> Question | None:
+    """Ask about a column that suggests that the quantities count packs instead of pieces.
+
+    A delivery of 3 boxes of 12 would otherwise add 3 pieces instead of 36.
+    """
+    if file.wanted.subject == "stock":  # In a stock list, a pack size only describes the item.
+        return None
+    if column.heading_for("pack_size"):
+        return None
     label = column.label
-    if names_balance(label):
+    has_sizes = column.subject == "pack_size" and any(number > 1 for number in column.numbers)
+    if has_sizes and not _quantities_fill_packs(column, file):
+        doubt = Message("column {label!r:.60} may be a pack size", label=label)
+        return column.ask(doubt, {"pack_size": Message("multiply the quantity by it")})
+    if _has_packs_as_units(column) and not column.heading_for("unit"):
+        doubt = Message("column {label!r:.60} may say that the quantities are packs", label=label)
+        return column.ask(doubt, {"unit": Message("read it as the unit")})
+    return None
+
+
+def _quantities_fill_packs(sizes: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether all quantities fill whole packs, as 24 does for 12, and so are pieces."""
+    pairs = {(file.first_quantities.get(row), size) for row, size in sizes.first_numbers.items()}
+    divisors = []
+    for quantity, size in pairs:
+        if not quantity or not size:
+            continue
+        if quantity % size:
+            return False
+        divisors.append(size)
+    # A number of packs is divisible by 6 in one of six lines, and the odds of lines multiply.
+    return math.prod(divisors) >= _CONVINCING_ODDS
+
+
+def _has_packs_as_units(column: ColumnSummary) -> bool:
+    """Return whether a word such as "box" is the unit here, and not merely the wrapping."""
+    packs = [word for word in column.words if _PACKS.intersection(words_in(word))]
+    if column.subject == "pack_size" or heading_of(column.label).endswith(_UNIT_HEADINGS):
+        return bool(packs)
+    if not mentions(column.label, "topic_packaging"):
+        return False
+    has_pieces = any(word.casefold().strip(" .") in PIECES for word in column.words)
+    return has_pieces and any(map(str.isdigit, "".join(packs)))  # "Box of 12" beside "each".
+
+
+def ask_if_loose_units(
+    packs: ColumnSummary, others: Iterable[ColumnSummary], file: FileSummary
+) -> Question | None:
+    """Ask if a line has more packs than its quantity could fill, which is then only the rest."""
+    used = packs.quantity_heading
+    if packs.subject != "packs" or not used or not packs.may_hold_quantities:
+        return None
+    sizes = next((column for column in others if _may_hold_pack_sizes(column)), None)
+    if sizes is None and not words_for("topic_loose").matches(used):
+        return None  # A `Qty` of 1 may well come in 3 cartons.
+    for row, count in packs.first_numbers.items():
+        size = sizes.first_numbers.get(row, 1) if sizes else 1
+        # The last pack need not be full.
+        if count >= 1 and 0 <= file.first_quantities.get(row, 0) <= (count - 1) * size:
+            return _ask_about_packs(packs, sizes)
+    return None
+
+
+def _may_hold_pack_sizes(column: ColumnSummary) -> bool:
+    """Return whether a heading is like `Case size` or `Units/case`."""
+    if not column.holds_counts or column.subject == "packs":
+        return False
+    if column.subject == "pack_size":
         return True
-    if matches("reference", label) or _MEASURES.intersection(words_in(label)):
-        return False
-    if max(column.numbers, default=0) <= 1 and not mentions_stock(label):  # This is a flag.
-        return False
-    return column.topic in ("", "quantity") and len(column.numbers) >= len(column.words)
+    return mentions(column.label, "topic_quantity") and bool(_PACKS & set(words_in(column.label)))
 
 
-def ask_for_balance(candidates: Sequence[ColumnSummary]) -> Question:
-    """Ask which column holds the stock. A closing balance is offered first."""
-    # A report runs from the opening balance on the left to the closing one on the right.
-    labels = [column.label for column in reversed(candidates)]
-    labels.sort(key=lambda label: not _FINAL.search(heading_of(label)))
-    likeliest, *others = labels
-    return competition("on_hand", [likeliest, candidates[0].heading_for("on_hand"), *others])
+def _ask_about_packs(packs: ColumnSummary, sizes: ColumnSummary | None) -> Question:
+    """Offer to add the packs' contents, if the file states them."""
+    label = packs.label
+    text = Message(
+        "column {label!r:.60} counts packs that {used!r:.60} does not include",
+        label=label,
+        used=packs.quantity_heading,
+    )
+    if sizes is None:
+        text = Message("{cause}; add a column with the pack size", cause=text)
+        return Question("column", label, text, (ignore(label),))
+    roles = {label: "packs", sizes.label: "pack_size"}
+    add = answer(Message("add the units in the packs"), columns=roles)
+    return Question("column", label, text, (add, ignore(label)))

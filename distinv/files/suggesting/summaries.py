@@ -10,14 +10,15 @@ from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, Wanted, ignore
-from distinv.files.suggesting.topics import Topic
+from distinv.files.suggesting.topics import Subject, mentions
+from distinv.files.words import flag_of
 from distinv.model import Question
 
 VALUES_MAX = 40
 """Number of different values above which a column holds free text or numbers."""
 _EXAMPLES_SHOWN = 4
-_VERY_FEW_ROWS = 4
-_FEW_ROWS = 20
+_QUANTITY_MAX = 10_000_000
+"""A larger number is a code or a date."""
 
 
 @define
@@ -31,6 +32,8 @@ class FileSummary:
     branches: set[str]
     """The existing locations other than the default one."""
     rows: int = 0
+    first_quantities: dict[int, float] = Factory(dict)
+    """The quantities of the first rows, by their numbers."""
     has_negatives: bool = False
     """Whether any quantity is negative."""
     has_locations: bool = False
@@ -43,45 +46,11 @@ class FileSummary:
 
 
 @define
-class Closeness:
-    """Counts how a column's numbers compare with the quantities beside them."""
-
-    rows: int = 0
-    equal: int = 0
-    near: int = 0
-    """Rows where one is at most twice the other. This includes the equal ones."""
-    larger: int = 0
-
-    def add(self, number: float, quantity: float, rows: int) -> None:
-        """Count a pair that occurs in `rows` rows, as evidence for `looks_like_correction`."""
-        if number == quantity == 0:  # Any two columns agree about an item that is not in use.
-            return
-        self.rows += rows
-        if number == quantity:
-            self.equal += rows
-        if abs(quantity) / 2 <= abs(number) <= abs(quantity) * 2:
-            self.near += rows
-        if abs(number) > abs(quantity):
-            self.larger += rows
-
-    @property
-    def looks_like_correction(self) -> bool:
-        """Whether most numbers are near the quantity. A few rows may all be corrected, but the
-        longer the file, the more of them must be unchanged.
-        """
-        if self.rows > _VERY_FEW_ROWS and not self.equal:
-            return False
-        if self.rows > _FEW_ROWS and 3 * self.equal < self.rows:
-            return False
-        return 2 * self.near > self.rows
-
-
-@define
 class ColumnSummary:
-    """A summary of one column, which does not depend on the order of the rows."""
+    """A summary of one column, whose size does not depend on the number of rows."""
 
     label: str
-    topic: Topic
+    subject: Subject
     columns: Columns
     """The roles of all the columns beside this one."""
     signs_by_value: dict[str, set[int]] = Factory(dict)
@@ -89,12 +58,13 @@ class ColumnSummary:
     locations: set[str] = Factory(set)
     """The values that are exactly the name of an existing location."""
     rows: int = 0
-    differs: bool = False
-    """Whether a number differs from the quantity beside it."""
+    differing_rows: int = 0
+    """Number of rows in which a number differs from the quantity beside it."""
+    first_difference: tuple[str, str] = ("", "")
+    first_numbers: dict[int, float] = Factory(dict)
+    """The numbers in the first rows, for the checks that compare two columns."""
     sellable_values: set[str] = Factory(set)
     """In a delivery, the first different values on lines that add sellable stock."""
-    closeness: Closeness = Factory(Closeness)
-    """This is filled only if the column may be a quantity."""
 
     @property
     def has_few_values(self) -> bool:
@@ -120,14 +90,38 @@ class ColumnSummary:
         return any(numbers) and all(number.is_integer() for number in numbers)
 
     @property
-    def is_descriptive(self) -> bool:
-        """Whether the heading names something that leaves the stock alone, such as a brand."""
-        return self.topic in ("other", "money")
+    def may_hold_quantities(self) -> bool:
+        return any(abs(number) < _QUANTITY_MAX for number in self.numbers)
+
+    @property
+    def flags(self) -> set[bool | None]:
+        """Whether the column has a yes or a no. None stands for any other word."""
+        return set(map(flag_of, self.words))
+
+    @property
+    def marks_reversals(self) -> bool:
+        """Whether the heading is like `Returned`, `Cancelled on` or `Damaged qty`."""
+        return self.subject in ("return", "void", "defect")
+
+    @property
+    def quantity_heading(self) -> str:
+        """The heading of the quantity in use, or "" if there is one for each location."""
+        return self.heading_for(self.columns.wanted.amount)
+
+    @property
+    def reads_arrived_units(self) -> bool:
+        """Whether the quantity in use is like `Received`. A plain `Qty` may be what was ordered."""
+        return mentions(self.quantity_heading, "topic_shipped", "topic_received")
 
     @property
     def is_from_system(self) -> bool:
         """Whether the file is the export of a known shop system."""
         return self.columns.system is not None
+
+    def has_gaps(self, file: FileSummary) -> bool:
+        """Return whether one of the first rows has a quantity, but no number in this column."""
+        rows = [row for row, quantity in file.first_quantities.items() if quantity]
+        return any(row not in self.first_numbers for row in rows)
 
     def heading_for(self, role: str) -> str:
         """Return the heading of the file's column that has this role, or else ""."""

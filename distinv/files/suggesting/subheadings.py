@@ -1,0 +1,116 @@
+"""Judge the texts between the rows, such as `Items to follow`, which concern the lines below."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from distinv._util.messages import Message
+from distinv.files.questions import answer
+from distinv.files.reading.cell_formats import is_blank, is_total
+from distinv.files.reading.row_reader import Row
+from distinv.files.reading.table import Table
+from distinv.files.suggesting.topics import mentions
+from distinv.model import Question
+
+_TEXTS_MAX = 20
+"""Number of different texts that are reported, and of those that are asked about."""
+_TEXT_CHARS = 100
+_SKIPPED = Message("below a text whose lines are skipped")
+_ONLY_TEXT = Message("with only a text")
+
+
+class Subheadings:
+    """Follows the texts during one reading of a file. The option `statuses` has the answers."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._amount = table.wanted.amount
+        is_generated = table.is_json or table.is_export or table.layout.grouped or table.has_scans
+        self._may_have_texts = bool(self._amount) and not is_generated
+        statuses = table.options.statuses or {}
+        self._answers = {text.strip().casefold(): meaning for text, meaning in statuses.items()}
+        self._is_skipping = False
+        self._last_booked_line = 0
+        self._contradicting: dict[str, int] = {}
+        self._unknown: dict[str, int] = {}
+        """The first line of each text without an answer."""
+
+    def read(self, row: Row, cells: Sequence[Any]) -> Row:
+        """Return the row, marked as skipped if an answer excludes the lines below its text."""
+        if not self._may_have_texts:
+            return row
+        is_complete = self._amount in row.values and "sku" in row.values
+        if not is_complete and (text := self._text_in(row, cells)):
+            self._note(text, row.line)
+            is_order_line = self._table.kind == "orders" and " " in str(row.values.get("sku"))
+            if self._amount in row.values or is_order_line:  # It would be rejected otherwise.
+                return Row(row.line, {}, skip=_ONLY_TEXT)
+        elif self._is_skipping:
+            return Row(row.line, row.values, skip=_SKIPPED)
+        elif self._books_units(row):
+            self._last_booked_line = row.line
+        return row
+
+    def questions(self) -> list[Question]:
+        """Return the questions that stop the import."""
+        return self._ask_about(self._contradicting)
+
+    def doubts(self) -> list[Question]:
+        """Return the texts that were not understood."""
+        return self._ask_about(self._unknown)
+
+    def _books_units(self, row: Row) -> bool:
+        """Return whether a text above this row could change the result."""
+        if not self._contradicting and not self._unknown:
+            return False
+        if "sku" not in row.values or is_total(str(row.values["sku"])):
+            return False
+        quantity = row.values.get(self._amount)
+        if quantity in (0, "0"):
+            return self._table.wanted.subject == "stock"
+        return not is_blank(quantity) or bool(self._table.columns.by_location)
+
+    def _text_in(self, row: Row, cells: Sequence[Any]) -> str:
+        """Return the text of a line that is about no item, or else ""."""
+        filled = [str(cell).strip() for cell in cells if not is_blank(cell)]
+        text = " ".join(filled)[:_TEXT_CHARS].strip()
+        if self._excludes_lines(str(row.values.get("sku", text))):
+            return text
+        if len(filled) != 1 or is_total(text) or not any(map(str.isalpha, text)):
+            return ""
+        if self._amount in row.values and text[0].isdigit():  # This is like `3 pcs`.
+            return ""
+        is_code = " " not in text and (text.isupper() or any(map(str.isdigit, text)))
+        return "" if is_code and "sku" in row.values else text
+
+    def _excludes_lines(self, text: str) -> bool:
+        return self._table.kind == "receive" and mentions(text, "mark_not_arrived")
+
+    def _note(self, text: str, line: int) -> None:
+        """Follow the answer about a text, or keep the text to ask about it."""
+        meaning = self._answers.get(text.casefold())
+        if meaning is None:
+            # Among skipped lines, an unknown text may end their section or merely divide it.
+            must_ask = self._is_skipping or self._excludes_lines(text)
+            texts = self._contradicting if must_ask else self._unknown
+            if len(texts) < _TEXTS_MAX:
+                texts.setdefault(text, line)
+        self._is_skipping = meaning == "skip"
+
+    def _ask_about(self, texts: dict[str, int]) -> list[Question]:
+        """Return a question for each text that has booked lines below it."""
+        booked = "sold" if self._table.kind == "orders" else "in"
+        questions = []
+        for text, line in texts.items():
+            if line > self._last_booked_line:
+                continue
+            cause = Message(
+                "line {line} says {text!r:.60}, which may exclude the lines below it",
+                line=line,
+                text=text,
+            )
+            skip = answer(Message("skip them"), statuses={text: "skip"})
+            book = answer(Message("import these lines"), statuses={text: booked})
+            questions.append(Question("line", text, cause, (skip, book)))
+        return questions

@@ -1,0 +1,54 @@
+"""Run the checks of a file's rows, which are the same with and without a saved layout."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from attrs import Factory, define, field
+
+from distinv.files.reading.row_reader import Row, RowReader
+from distinv.files.reading.table import Table
+from distinv.files.suggesting.evidence import Evidence
+from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
+from distinv.files.suggesting.subheadings import Subheadings
+from distinv.model import Question
+
+
+@define
+class WatchedTable(Table):
+    """A table that shows each row to the checks. A subclass concludes them in `_finish`."""
+
+    _evidence: Evidence = field(init=False, default=Factory(Evidence, takes_self=True))
+    _subheadings: Subheadings = field(init=False)
+    _usable_rows: UsableRowCheck = field(init=False)
+    _default_location: DefaultLocationCheck = field(init=False)
+
+    def rows(self) -> Iterator[Row]:
+        """Yield the rows. The checks start afresh, because a file is read several times."""
+        self.doubts = []
+        self._evidence = Evidence(self)
+        self._subheadings = Subheadings(self)
+        self._usable_rows = UsableRowCheck(self, self._lack_of)
+        self._default_location = DefaultLocationCheck(self)
+        return super().rows()
+
+    def _in_context(self, row: Row, cells: Sequence[Any]) -> Row:
+        return self._subheadings.read(row, cells)
+
+    def _watch(
+        self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
+    ) -> None:
+        self._usable_rows.add(row, parts)
+        self._default_location.add(row, parts, cells)
+        # A user who lists the columns has decided which ones to ignore.
+        if not row.problem and not row.skip and self.layout.heading_row:
+            self._evidence.add(self._doubting(reader), cells, row.values)
+
+    def _doubting(self, reader: RowReader) -> RowReader:
+        """Return a reader whose unused columns are those that nobody chose to ignore."""
+        return reader
+
+    def _finish(self, questions: Sequence[Question]) -> None:
+        self.doubts += self._subheadings.doubts()
+        super()._finish([*questions, *self._subheadings.questions()])

@@ -1,0 +1,218 @@
+"""An import stops for what it recognizes as a contradiction, and reports what it does not know."""
+
+import csv
+import json
+from random import Random
+
+import pytest
+
+from distinv import AnswerNeeded, InventoryStore, Layout
+from distinv.files.suggesting.topics import subject_of
+from distinv.files.words import vocabulary, words_for
+from tests.support.sweeps import sweep
+
+SKUS = ["CUP", "JUG", "PAN"]
+
+
+def table(text):
+    return [line.split(",") for line in text.split(" / ")]
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(kind, rows, as_json=False, **options):
+        """Import into a new shop with 50 of everything. Return the report and the changed stock."""
+        if isinstance(rows, str):
+            rows = table(rows)
+        path = tmp_path / "file"
+        with path.open("w", newline="", encoding="utf-8") as file:
+            if as_json:
+                pairs = [zip(rows[0], row, strict=True) for row in rows[1:]]
+                json.dump([{key: cell for key, cell in row if cell} for row in pairs], file)
+            else:
+                csv.writer(file).writerows(rows)
+        with InventoryStore() as store:
+            store.put_location("harbour")
+            for sku in SKUS:
+                store.put_item(sku)
+            store.receive(dict.fromkeys(SKUS, 50))
+            if kind == "count":
+                options["count"] = store.open_count()
+            report = store.import_file(path, kind=kind, **options)
+            assert report.errors == ()
+            if kind == "count":
+                store.apply_count(options["count"])
+            return report, {
+                f"{level.sku}@{level.location}".removesuffix("@main"): level.on_hand
+                for level in store.iter_levels()
+                if level.on_hand != 50
+            }
+
+    return run
+
+
+def question_of(run, *arguments, **options):
+    with pytest.raises(AnswerNeeded) as raised:
+        run(*arguments, **options)
+    (question,) = raised.value.questions
+    return question
+
+
+JOBS = [
+    ("set", "SKU,Stock / CUP,7 / JUG,0 / PAN,12"),
+    ("set", "SKU,Received / CUP,7 / JUG,3"),
+    ("set", "SKU,main,harbour / CUP,7,1 / JUG,3,0"),
+    ("set", "SKU,Stock harbour / CUP,7 / JUG,3"),
+    ("set", "SKU,Batch,Stock / CUP,a,7 / CUP,b,3 / NEW-1,a,4"),
+    ("set", "SKU,Warehouse,Stock / CUP,harbour,7 / JUG,main,3"),
+    ("count", "SKU,Counted / CUP,7 / JUG,- / PAN,12"),
+    ("receive", "SKU,Qty / CUP,7 / JUG,3 / Total,10"),
+    ("receive", "SKU,Qty,Status / CUP,7,Received / JUG,3,Received"),
+    ("adjust", "SKU,Qty / CUP,7 / JUG,3"),
+    ("adjust", "SKU,Qty,Direction / CUP,7,out / JUG,3,in"),
+    ("orders", "Order,SKU,Qty / 1,CUP,7 / 1,JUG,3 / 2,CUP,1 / 2,CUP,1"),
+    ("orders", "Receipt,SKU,Qty,Status / 1,CUP,7,paid / 1,PAN,1,paid / 2,JUG,3,cancelled"),
+]
+VALUES = [
+    ["7", "3", "6", "0", "12", ""],
+    ["-1", "1", "2.5", "1,250", "9" * 20],
+    ["2026-03-01", "2026-03-02", "03/04/2026 10:00"],
+    ["harbour", "main", "Depot 2"],
+    ["in", "out", "-", "+"],
+    ["cancelled", "returned", "paid", "damaged", "OK", "back order", "service"],
+    ["yes", "no", ""],
+    ["Box of 12", "each"],
+    ["#N/A", "=1+1", 'a;"b"\nc', "Total", *SKUS],
+]
+
+
+@pytest.mark.parametrize("seed", sweep(range(150), default=30))
+def test_column_with_an_unknown_heading_changes_nothing(run, seed):
+    random = Random(seed)
+    kind, text = JOBS[seed % len(JOBS)]
+    rows = table(text)
+    as_json = random.random() < 0.25
+    first, stock = run(kind, rows, as_json)
+
+    word = "".join(random.choices("bfghjkvxz", k=6))
+    beside = random.choice(["", "", "Qty", "Stock", "Shipped", "Counted", "Return", "Depot", "SKU"])
+    heading = " ".join(random.sample([word, beside], 2)).strip()
+    known_words = words_for(random.choice(list(vocabulary()))).spellings
+    values = random.choice([*VALUES, known_words, known_words])
+    position = random.randint(0, len(rows[0]))
+    rows[0].insert(position, heading)
+    for row in rows[1:]:
+        row.insert(position, random.choice(values))
+
+    report, stock_with_column = run(kind, rows, as_json)
+    assert stock_with_column == stock, rows
+    for layout in (first.layout, report.layout):
+        assert run(kind, rows, as_json, layout=layout)[1] == stock, rows
+
+
+@pytest.mark.parametrize("subject", ["shipped", "received", "counted", "recounted", "packs"])
+def test_each_word_is_recognized_unless_an_unknown_one_stands_beside_it(subject):
+    for word in words_for(f"topic_{subject}").spellings:
+        assert subject_of(word) == subject_of(f"Qty {word}") == subject, word
+        assert subject_of(f"{word} last year") != subject
+
+
+CONTRADICTIONS = [
+    ("receive", "SKU,Qty,Dispatched / CUP,7,7 / JUG,3,2", {"CUP": 57, "JUG": 52}),
+    ("receive", "SKU,Aantal,Geleverd / CUP,7,7 / JUG,3,", {"CUP": 57}),
+    ("receive", "SKU,Geliefert,Erhaltene Menge / CUP,7,6", {"CUP": 56}),
+    ("count", "SKU,Stock,Räknat antal / CUP,50,48", {"CUP": 48}),
+    ("count", "SKU,Gezählt,Nachzählung / CUP,4,48 / JUG,9,", {"CUP": 48, "JUG": 9}),
+    ("set", "SKU,Counted,2nd count / CUP,4,48 / JUG,9,", {"CUP": 48, "JUG": 9}),
+    (
+        "count",
+        "SKU,VPE,Kartons,Stück / CUP,6,2,1 / JUG,6,,4 / PAN,4,3,",
+        {"CUP": 13, "JUG": 4, "PAN": 12},
+    ),
+    ("receive", "SKU,Boxes,Qty/box,Qty / CUP,2,6,1 / JUG,0,,4", {"CUP": 63, "JUG": 54}),
+]
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize(("kind", "text", "stock"), CONTRADICTIONS)
+def test_first_answer_to_a_contradiction_books_the_true_quantity(
+    run, kind, text, stock, has_layout
+):
+    layout = run(kind, table(text)[:1])[0].layout if has_layout else None
+    answer = question_of(run, kind, text, layout=layout).answers[0]
+    report, booked = run(kind, text, layout=layout, **answer.options)
+    assert booked == stock
+    assert run(kind, text, layout=Layout.from_toml(report.layout.to_toml()))[1] == stock
+
+
+def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
+    text = "SKU,Size,Cases,Units / CUP,6,2,1 / JUG,6,,4"
+    columns = {"Size": "pack_size", "Cases": "packs"}
+    assert run("set", text, as_json=True, columns=columns)[1] == {"CUP": 13, "JUG": 4}
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("receive", "SKU,Qty,Qty 2 / CUP,7,6"),
+        ("receive", "SKU,Qty,Previously delivered / CUP,7,6"),
+        ("receive", "SKU,Received,Shipped / CUP,7,8"),
+        ("receive", "SKU,Qty,Cartons / CUP,1,3"),
+        ("set", "SKU,Stock,Laskettu / CUP,7,6"),
+        ("set", "SKU,Stock,Last count / CUP,7,6"),
+        ("set", "SKU,Stock,X / CUP,7,Harbour"),
+        ("adjust", "SKU,Qty,X / CUP,7,Abgang"),
+        ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6"),
+    ],
+)
+def test_doubt_is_reported_until_it_is_answered(run, kind, text):
+    report, stock = run(kind, text)
+    (doubt,) = report.doubts
+    assert doubt.subject == table(text)[0][-1]
+    assert doubt.text in report.notes
+    assert run(kind, text, layout=report.layout)[0].doubts == (doubt,)
+    confirmed, confirmed_stock = run(kind, text, **doubt.answers[-1].options)
+    assert confirmed_stock == stock
+    assert run(kind, text, layout=confirmed.layout)[0].doubts == ()
+
+
+def test_doubt_gives_an_example_and_spares_prices_and_ids(run):
+    text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / 2,JUG,9,40063814,80,3,2"
+    (doubt,) = run("receive", text)[0].doubts
+    assert doubt.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
+
+
+@pytest.mark.parametrize("line", ["Nachlieferung,,", ",Reliquat,", ",,TO FOLLOW", "Backorder,May,"])
+def test_lines_below_a_text_about_missing_goods_are_asked_about(run, line):
+    text = f"SKU,Name,Qty / CUP,Cup,7 / {line} / JUG,Jug,3"
+    skip, book = question_of(run, "receive", text).answers
+    assert run("receive", text, **book.options)[1] == {"CUP": 57, "JUG": 53}
+    report, stock = run("receive", text, **skip.options)
+    assert stock == run("receive", text, layout=report.layout)[1] == {"CUP": 57}
+
+
+def test_text_with_nothing_to_book_below_it_stops_nothing(run):
+    text = "SKU,Qty / CUP,7 / To follow, / JUG,0 / Total,7 / Thank you,"
+    report, stock = run("receive", text)
+    assert (stock, report.doubts) == ({"CUP": 57}, ())
+
+
+def test_text_among_skipped_lines_is_asked_about(run):
+    text = "SKU,Qty / To follow, / CUP,7 / Second van, / JUG,3"
+    statuses = {"To follow": "skip"}
+    assert question_of(run, "receive", text, statuses=statuses).subject == "Second van"
+    assert run("receive", text, statuses=statuses | {"Second van": "in"})[1] == {"JUG": 53}
+
+
+@pytest.mark.parametrize("kind", ["set", "count", "receive", "adjust", "orders"])
+@pytest.mark.parametrize("position", range(4))
+def test_unknown_text_between_the_rows_is_reported(run, kind, position):
+    rows = table("Order,SKU,Name,Qty / 1,CUP,Cup,7 / ,,, / 2,JUG,Jug,3")
+    _, stock = run(kind, rows)
+    rows[2][position] = "Toinen auto"
+    report, stock_with_text = run(kind, rows)
+    assert stock_with_text == stock
+    (doubt,) = report.doubts
+    skip, book = doubt.answers
+    assert run(kind, rows, **book.options)[0].doubts == ()
+    assert run(kind, rows, **skip.options)[1] == {"CUP": stock["CUP"]}
