@@ -22,6 +22,7 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
     python -m benchmarks replace --cache stores
     python -m benchmarks upgrade --orders 30000
     python -m benchmarks import --lines 500000
+    python -m benchmarks import-cpu --baseline ../old
     python -m benchmarks watch
     python -m benchmarks web overhead catalog
     python -m benchmarks partitions
@@ -175,7 +176,10 @@ def make_parser() -> argparse.ArgumentParser:
         help="stock levels to create (default: 100,000, or 1,000,000 for million)",
     )
     parser.add_argument(
-        "--lines", metavar="N", type=int, help="import: lines in the file (default: 500,000)"
+        "--lines",
+        metavar="N",
+        type=int,
+        help="lines in the file (default: 500,000 for import; 200,000 for import-cpu)",
     )
     parser.add_argument(
         "--orders",
@@ -191,8 +195,8 @@ def make_parser() -> argparse.ArgumentParser:
         "--baseline",
         metavar="DIR",
         type=checkout,
-        help="workers, slow-disk, backlog, busy-day, books: also measure this checkout of distinv "
-        "0.3.0 or later (0.4.0 for busy-day, 0.5.0 for books)",
+        help="workers, slow-disk, backlog, busy-day, books, import-cpu: also measure this checkout "
+        "of distinv 0.3.0 or later (0.4.0 for busy-day, 0.5.0 for books and import-cpu)",
     )
     parser.add_argument(
         "--jobs",

@@ -123,6 +123,13 @@ def test_books_benchmark_compares_each_export_with_the_ledger(run: Run) -> None:
 
 
 @pytest.mark.slow
+def test_import_benchmark_compares_each_job_with_the_baseline(run: Run) -> None:
+    found = run("import-cpu", "--lines", "50", "--baseline", str(Path(__file__).parents[2]))
+    jobs = found["import_cpu"]["jobs"]
+    assert [job for job in jobs if "ratio" in jobs[job]] == ["orders", "first-stock", "next-stock"]
+
+
+@pytest.mark.slow
 def test_till_sells_during_a_job_of_the_back_office(run: Run) -> None:
     found = run("busy-day", "--levels", "2000", "--jobs", "close-shop")["busy_day"]
     job = found["versions"]["distinv"]["jobs"]["close-shop"]
