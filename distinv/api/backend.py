@@ -68,6 +68,13 @@ class Backend(ABC):
     async def end(self, begun: Any) -> Any:
         """Wait for a command started by `begin`. Return its result or raise its rejection."""
 
+    def is_buffered(self, begun: Any) -> bool:
+        """Return whether a command and all later ones are accepted, and only await a shared commit.
+
+        `end` would force that commit, so a caller with more commands should begin those first.
+        """
+        return False
+
     @abstractmethod
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         """Look up the outcome of a command. See `AsyncInventory.resolve`."""

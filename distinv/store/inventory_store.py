@@ -5,11 +5,10 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from threading import Condition, RLock
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, NamedTuple, Self, TypeVar
 
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
@@ -21,7 +20,7 @@ from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
-from distinv.errors import ConfigError, InvalidRequest, StorageError
+from distinv.errors import ConfigError, DistinvError, InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.file import sharing_advice
@@ -47,6 +46,10 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 T = TypeVar("T")
 
 _SESSION_ATTEMPTS = 100
+_BEGUN_PER_BUFFERED = 20
+"""Number of commands in a row after which one more may share a commit."""
+_BUFFERED_MAX = 100
+"""Maximum number of commands that share a commit, for which another thread may have to wait."""
 WATCH_WAIT_S = 1.0
 """Time that a watch waits for a change before it reports progress."""
 
@@ -149,6 +152,14 @@ class _LocalMachine(StateMachine):
         self._connection.copy_to(path)
 
 
+class _Begun(NamedTuple):
+    """A command that has been applied, but may not be durable yet."""
+
+    log_index: int
+    result: Any = None
+    error: DistinvError | None = None
+
+
 class StoreBackend(Backend):
     """Backend that applies commands to a local state machine. Its methods never suspend."""
 
@@ -174,6 +185,9 @@ class StoreBackend(Backend):
         """Held while a backup reads the file. Closing meanwhile would leave the `-wal` file."""
         self._process = os.getpid()
         self._session: int | None = None
+        self._committed_index = self.machine.position.index
+        self._begun_in_a_row = 0
+        """Number of calls of `begin` since the last other command or query."""
 
     def close(self) -> None:
         if self._is_forked_child:
@@ -200,24 +214,59 @@ class StoreBackend(Backend):
         return os.getpid() != self._process and self.machine.path != MEMORY
 
     async def send(self, call: Call[T], timeout: Timeout) -> T:
-        return call.value(*self._commit(call))
-
-    async def begin(self, call: Call[T], timeout: Timeout) -> Callable[[], T]:
-        return partial(call.value, *self._commit(call))
-
-    async def end(self, begun: Callable[[], T]) -> T:
-        return begun()
-
-    def _commit(self, call: Call[Any]) -> tuple[bytes, str]:
-        """Apply a command durably. Return its outcome and its `session:number` key."""
         command = call.encode()
         with self._checked_lock():
-            self._tick()
-            applied = self._apply(command)
+            self._begun_in_a_row = 0
+            outcome, key = self._execute(command)
+            self._commit()
+        return call.value(outcome, key)
+
+    async def begin(self, call: Call[Any], timeout: Timeout) -> _Begun:
+        """Apply a command, but delay its commit, which costs more than an ordinary sale."""
+        command = call.encode()
+        with self._checked_lock():
+            outcome, key = self._execute(command)
+            index = self.machine.position.index
+            try:
+                result = call.value(outcome, key)
+            except DistinvError as error:
+                self._commit()  # The caller may want to stop at a rejection.
+                return _Begun(index, error=error)
+            self._begun_in_a_row += 1
+            if self._is_buffer_full():
+                self._commit()
+        return _Begun(index, result)
+
+    def is_buffered(self, begun: _Begun) -> bool:
+        return begun.log_index > self._committed_index
+
+    async def end(self, begun: _Begun) -> Any:
+        if self.is_buffered(begun):
+            with self._checked_lock():
+                self._commit()
+        if begun.error is not None:
+            raise begun.error
+        return begun.result
+
+    def _execute(self, command: bytes) -> tuple[bytes, str]:
+        """Apply a command without a commit. Return its outcome and its `session:number` key."""
+        self._expire()
+        applied = self._apply(command)
+        return self.machine.explained(applied.result), session_key(applied.session, applied.number)
+
+    def _is_buffer_full(self) -> bool:
+        """Return whether to commit. The buffer grows only while no other calls compete with it."""
+        capacity = min(self._begun_in_a_row // _BEGUN_PER_BUFFERED, _BUFFERED_MAX)
+        buffered = self.machine.position.index - self._committed_index
+        return buffered >= capacity or self.machine.flush_due
+
+    def _commit(self) -> None:
+        """Make the applied entries durable. No result or read may reveal them before that."""
+        index = self.machine.position.index
+        if index > self._committed_index:
             self.machine.flush()
+            self._committed_index = index
             self._changed.notify_all()
-            result = self.machine.explained(applied.result)
-        return result, session_key(applied.session, applied.number)
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         read = prepared.options.get("read", "linearizable")
@@ -239,6 +288,7 @@ class StoreBackend(Backend):
 
     def state_digest(self) -> str:
         with self._checked_lock():
+            self._commit()
             return self.machine.state_digest()
 
     def backup(self, path: Path) -> Digest:
@@ -246,6 +296,7 @@ class StoreBackend(Backend):
 
     def _copy_to(self, path: Path) -> None:
         with self._checked_lock():
+            self._commit()
             self.machine.check_in_place()
             if self.machine.path == MEMORY:
                 self.machine.copy_to(path)
@@ -256,10 +307,11 @@ class StoreBackend(Backend):
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         prepared = query_builders.resolve(key)
         with self._checked_lock():
+            self._commit()
             found = prepared.value(self.machine.query(prepared.encode()))
             if found.status is KeyStatus.UNDECIDED:
                 self._append(CloseSession(found.session))
-                self.machine.flush()
+                self._commit()
                 found = prepared.value(self.machine.query(prepared.encode()))
         found = await resolve_parts(self, found, self.query)
         return found.conclude()
@@ -280,12 +332,18 @@ class StoreBackend(Backend):
         return self._clock.now(self.machine.time_us)
 
     def _tick(self) -> None:
+        """Prepare a read, which must see a state that is both current and durable."""
+        self._begun_in_a_row = 0
+        self._expire()
+        self._commit()
+
+    def _expire(self) -> None:
         """Expire the reservations that are due, by appending empty entries."""
         if not self.machine.limits.reservations_expired:
             return  # No entry could expire one.
         while (due_us := self.machine.due_us) is not None and due_us <= self._now():
             self._append()
-            self.machine.flush()
+            self._commit()
 
     def _apply(self, command: bytes) -> Applied:
         """Apply a command in this store's session, opening a new session if necessary."""

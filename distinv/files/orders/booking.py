@@ -117,15 +117,15 @@ class OrderBooking:
     async def _preview(self) -> None:
         """Simulate the plans in portions, so that shortages are found before anything is sent."""
 
-        def rows_of(planned: tuple[Order, Plan]) -> list[ImportRow]:
+        def row_count(planned: tuple[Order, Plan]) -> int:
             _, plan = planned
-            return [*plan.sale, *plan.moved_back()]
+            return len(plan.sale) + len(plan.back)
 
         backend = self._backend
         job = self._job
-        parts = in_parts(self._plans(), lambda planned: len(rows_of(planned)))
+        parts = in_parts(self._plans(), row_count)
         while part := await backend.run_blocking(partial(next, parts, None)):
-            rows = [row for planned in part for row in rows_of(planned)]
+            rows = [row for _, plan in part for row in (*plan.sale, *plan.moved_back())]
             await job.preview.load(backend, job.preview.unknown(rows))
             await backend.run_blocking(partial(job.simulate_plans, part))
 
@@ -310,16 +310,17 @@ class OrderBooking:
     async def _send_plain_sales(self, show: ShowProgress, *, skip: bool) -> None:
         """Sell the new orders. They do not depend on each other, so several are sent at once."""
         job = self._job
+        backend = self._backend
         in_flight: deque[_InFlight] = deque()
         parts = in_parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
-        async for order in PartReader(self._backend, parts):
-            if len(in_flight) == IN_FLIGHT_MAX:
+        async for order in PartReader(backend, parts):
+            while len(in_flight) >= IN_FLIGHT_MAX and not backend.is_buffered(in_flight[0].begun):
                 await self._complete(in_flight.popleft())
                 show(job.tally.settled, job.first_pass.lines)
             if job.tally.rejected and not skip:
                 break
             call = job.commands.sale(Plan(order.rows["sold"]), order_key(order.reference))
-            in_flight.append(_InFlight(order, call, await self._backend.begin(call, None)))
+            in_flight.append(_InFlight(order, call, await backend.begin(call, None)))
         while in_flight:
             await self._complete(in_flight.popleft())
             show(job.tally.settled, job.first_pass.lines)
