@@ -3,6 +3,7 @@
 from contextlib import closing
 from unittest.mock import patch
 
+import pytest
 from history_kit import IMPOSSIBLE, History
 
 from distinv import InventoryStore, calls
@@ -34,6 +35,10 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
     for _ in range(2):
         run_after_restart(calls.receive(dict.fromkeys(skus, 9)))
         run_after_restart(calls.transfer(dict.fromkeys(skus, 1), source="main", destination="back"))
+    for location in "main", "back":
+        run_after_restart(
+            *[calls.set_on_hand(sku, 20, location=location, force=True) for sku in skus]
+        )
     with closing(shop.machine), closing(StateMachine()) as replica:
         assert shop.machine.problems() == []
         monkeypatch.setattr(tables, "BULK_ROWS", 1_000)
@@ -42,7 +47,23 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         assert replica.state_digest() == shop.machine.state_digest()
 
 
-def testcached_sellable_levels_settle_a_signal_without_a_scan():
+@pytest.mark.parametrize("job", ["read", "set"])
+def test_levels_of_a_stock_list_need_no_statement_each(tmp_path, job):
+    skus = [f"item-{number}" for number in range(200)]
+    with InventoryStore(tmp_path / "store") as store:
+        store.execute([calls.put_item(sku) for sku in skus])
+        store.receive(dict.fromkeys(skus, 5))
+    with InventoryStore(tmp_path / "store") as store:
+        statements = []
+        store.machine._database.set_trace_callback(statements.append)
+        if job == "read":
+            assert {level.on_hand for level in store.levels(skus)} == {5}
+        else:
+            store.execute([calls.set_on_hand(sku, 7, if_on_hand=5) for sku in skus])
+        assert sum(text.startswith("SELECT") for text in statements) < 50
+
+
+def test_cached_sellable_levels_settle_a_signal_without_a_scan():
     with InventoryStore() as store:
         store.execute([calls.put_item("mug"), calls.put_location("back", sellable=False)])
         store.receive({"mug": 9}, location="back")

@@ -22,6 +22,7 @@ from distinv.inventory.protocol.commands import (
     Commit,
     Metadata,
     Operation,
+    SetOnHand,
 )
 from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
@@ -42,7 +43,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason, Value, reason_of
 from distinv.inventory.state.crossings import Search, SearchAffected, mark_crossed, search_all
 from distinv.inventory.state.keys import KeyTable
-from distinv.inventory.state.tables import Tables
+from distinv.inventory.state.tables import MANY_LINES, Tables
 from distinv.wire.versions import Since
 
 require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")
@@ -153,6 +154,8 @@ class Execution:
                 outcome = self._look_up(command.key, payload, command)
                 if outcome is not None:
                     return outcome
+        if len(command.operations) >= MANY_LINES:
+            self._preload_stock_list(command)
         limits = self._limits
         transaction = self._begin(command, actor)
         to_apply: Iterable[Operation] = command.operations
@@ -178,6 +181,14 @@ class Execution:
             if transaction.undoable or transaction.weight > _FEW_LINES:
                 self.is_routine = False
         return self._accept(transaction, command.key, payload)
+
+    def _preload_stock_list(self, command: Command) -> None:
+        """Read the levels that a command sets in bulk, since each has an operation of its own."""
+        self._tables.preload_levels(
+            (operation.sku, operation.location)
+            for operation in command.operations
+            if type(operation) is SetOnHand
+        )
 
     def _begin(self, command: Command, actor: str) -> Transaction:
         """Return the transaction for the next command.

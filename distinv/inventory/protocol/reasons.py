@@ -58,7 +58,7 @@ def meaning_of(reason: str) -> str:
 
 def as_booked(operation: _OperationT, protocol: int) -> _OperationT:
     """Return the operation with its reason in lower case, if that reason decides the stock."""
-    if protocol < Since.REASONS_IN_ANY_CASE:
+    if not operation.about.reason or protocol < Since.REASONS_IN_ANY_CASE:
         return operation
     deciding = (COUNT,) if isinstance(operation, SetOnHand) else (RETURNED, CORRECTION)
     meaning = meaning_of(operation.about.reason)

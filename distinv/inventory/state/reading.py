@@ -103,7 +103,7 @@ from distinv.inventory.state.numbering import SkippedRange, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
 from distinv.inventory.state.stocked_levels import StockSearch
-from distinv.inventory.state.tables import Tables
+from distinv.inventory.state.tables import MANY_LINES, Tables
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 
@@ -227,6 +227,8 @@ class Reader:
         return encode_within(again, self._limits.session_results_bytes)
 
     def levels(self, query: LevelsQuery) -> Levels:
+        if len(query.keys) >= MANY_LINES:
+            self._tables.preload_levels(query.keys)
         level = self._tables.level
         return Levels(self.seq, tuple(level(sku, location).row() for sku, location in query.keys))
 

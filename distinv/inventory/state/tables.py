@@ -204,6 +204,14 @@ class Tables:
         for row, hashed in self.database.levels.find_many(missing, location):
             self.level(row[0], row[1], row, hashed)
 
+    def preload_levels(self, keys: Iterable[tuple[str, str]]) -> None:
+        """Call `preload` for pairs of a SKU and a location."""
+        skus_by_location: dict[str, list[str]] = {}
+        for sku, location in keys:
+            skus_by_location.setdefault(location, []).append(sku)
+        for location, skus in skus_by_location.items():
+            self.preload(skus, location)
+
     def summed(
         self, lines: tuple[LineRow, ...], default_location: str
     ) -> Collection[tuple[LevelCell, int]]:
