@@ -41,7 +41,7 @@ from distinv.inventory.protocol.commands import (
     SetThresholds,
 )
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.rules import check_level
+from distinv.inventory.protocol.rules import LIMITS, check_level
 
 _LABELS = {
     "name": Message("names"),
@@ -147,7 +147,7 @@ class ItemDetails:
             if items.get(sku) is not None:
                 continue
             try:
-                calls.put_item(sku, name=name.text)  # Building the call validates the name.
+                PutItem(sku, name.text).check(LIMITS)
             except InvalidRequest as error:
                 self._report_invalid(name.line, "name", error)
             else:

@@ -136,10 +136,11 @@ class Names:
         A code may be a barcode, or differ from a SKU only in padding or Unicode normalization.
         """
         skus = {}
-        for code in self.new:
-            similar = self._similar.get(folded(code))
-            if similar and _as_seen(code) == _as_seen(similar):
-                skus[code] = similar
+        if any(self._similar.values()):
+            for code in self.new:
+                similar = self._similar.get(folded(code))
+                if similar and _as_seen(code) == _as_seen(similar):
+                    skus[code] = similar
         for barcode, owners in self.barcodes.items():
             if len(owners) == 1:
                 skus[barcode] = owners[0]
@@ -270,12 +271,12 @@ class Names:
             )
         if self.creates and self._create:
             return None
-        similar = self._similar.get(folded(sku))
-        if similar is not None:
+        spelling = folded(sku)
+        if similar := self._similar.get(spelling):
             return self._did_you_mean(repr(sku), similar)
         if self.creates:
             # Two new SKUs in the file may also be variants of each other. The first one wins.
-            self._similar[folded(sku)] = sku
+            self._similar[spelling] = sku
         return _check_form(sku, is_sentence=is_sentence) or self._check_creation(sku)
 
     def _check_creation(self, sku: str) -> str | Question | None:

@@ -84,7 +84,6 @@ class FirstPass:
         if self._adds_up:
             self._add_up_levels()
         self._merge_repeated_items()
-        self._spool.flush()
         self._note_missing_signs()
 
     def _add_up_levels(self) -> None:
