@@ -29,6 +29,16 @@ def open_shop(store, opening):
         store.receive(levels, location=location)
 
 
+def run_import(store, arguments):
+    """Return the exit status. A file without a kind holds the counts of a new stocktake."""
+    if "--kind" in arguments:
+        return cli.main(["import", *arguments])
+    count = store.open_count()
+    status = cli.main(["count", "import", str(count.id), *arguments])
+    store.apply_count(count.id)
+    return status
+
+
 def run_night(folder, arguments, opening):
     os.chdir(folder)
     os.environ["XDG_CONFIG_HOME"] = folder
@@ -39,7 +49,7 @@ def run_night(folder, arguments, opening):
             open_shop(store, opening)
         importer.with_client = lambda options, work: work(store)
         try:
-            status = cli.main(["import", *arguments, "--cluster", "shop"])
+            status = run_import(store, [*arguments, "--cluster", "shop"])
         except SystemExit as usage:  # The release lacks an option.
             status = usage.code
         stock = {}

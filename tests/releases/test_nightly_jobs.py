@@ -1,4 +1,4 @@
-"""An import job that gives the right stock on release 0.3 or 0.4 gives it today too.
+"""An import job that gives the right stock on release 0.3, 0.4 or 0.5 gives it today too.
 
 Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.
 """
@@ -16,16 +16,17 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from attrs import frozen
+from extra_column_jobs import ExtraColumnJob
 from nightly_jobs import OPENING, Job
 from released import RELEASES, extract
 
 import distinv
 
-SEEDS = range(*map(int, os.environ.get("DISTINV_NIGHTLY_SEEDS", "5:8").split(":")))
 UPGRADES = (
     ("today", "today", "today", "today"),
     ("0.3", "today", "today", "today"),
     ("0.4", "today", "today", "today"),
+    ("0.5", "today", "today", "today"),
     ("0.3", "0.4", "today", "today"),
 )
 """The version that runs each night."""
@@ -39,13 +40,14 @@ class Failure:
     output: str
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def importers(tmp_path_factory):
     pytest.importorskip("xlsxwriter")
     pytest.importorskip("python_calamine")
     sources = {
         "0.3": extract(RELEASES[3], tmp_path_factory),
         "0.4": extract(RELEASES[4], tmp_path_factory),
+        "0.5": extract(RELEASES[5], tmp_path_factory),
         "today": Path(distinv.__file__).parents[1],
     }
     with ExitStack() as stack:
@@ -76,16 +78,18 @@ def first_failure(job, versions, importers) -> Failure | None:
 
 
 @pytest.mark.slow
-def test_nightly_job_that_was_right_stays_right(importers):
+@pytest.mark.parametrize(("make_job", "usual_seeds"), [(Job, "5:8"), (ExtraColumnJob, "32:42")])
+def test_nightly_job_that_was_right_stays_right(importers, make_job, usual_seeds):
+    seeds = range(*map(int, os.environ.get("DISTINV_NIGHTLY_SEEDS", usual_seeds).split(":")))
     counts = Counter()
     broken = []
-    for job in map(Job, SEEDS):
+    for job in map(make_job, seeds):
         right_on = []
-        for release in "0.3", "0.4":
+        for release in "0.3", "0.4", "0.5":
             if first_failure(job, [release] * len(job.nights), importers) is None:
                 right_on.append(release)
         counts.update(right_on)
-        counts["either release"] += bool(right_on)
+        counts["any release"] += bool(right_on)
         for versions in UPGRADES:
             # Release 0.3 saves too little for a job that needs a feature of 0.4.
             is_promised = "0.3" in right_on if versions[0] == "0.3" else bool(right_on)
@@ -98,6 +102,6 @@ def test_nightly_job_that_was_right_stays_right(importers):
             # A job that was never right may stop today, but must not book the wrong stock.
             if failure.version == "today" and (is_promised or failure.is_silent):
                 broken.append(f"{job}, right on {right_on}, run by {versions}: {failure}")
-    print(f"right, of {len(SEEDS)} jobs: {dict(counts)}")
+    print(f"right, of {len(seeds)} jobs: {dict(counts)}")
     assert not broken, "\n".join(broken)
-    assert counts["either release"] > len(SEEDS) // 2
+    assert counts["any release"] > len(seeds) // 2
