@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 import shlex
 
 import pytest
@@ -114,6 +115,12 @@ def test_chosen_sheet_is_remembered_and_can_be_changed(run, store, book, heading
     assert mugs(store) == 157
 
 
+def test_chosen_sheet_is_remembered_after_an_unknown_column_is_added(run, store, book):
+    run(book(Plan=50, Goods=1), "receive", "a2", "y")
+    run(book(("Code", "Qty", "Zorp"), Plan=50, Goods=2), "receive")
+    assert mugs(store) == 103
+
+
 def test_sheet_with_unknown_headings_is_chosen_once(run, store, book):
     headings = ("Teil", "Zahl")
     typed = ("1=sku", "2=quantity", "y")
@@ -162,9 +169,7 @@ def test_dialog_reads_unfamiliar_files(run, store, text, typed):
 # --- confirmed layouts --------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "text", ["Item code,Description,Qty,Price\nMUG,Blue,20,4.50\n", "Item code,Qty\nMUG,20\n"]
-)
+@pytest.mark.parametrize("text", ["Item code,Qty,Price\nMUG,20,4.50\n", "Item code,Qty\nMUG,20\n"])
 def test_changed_headings_never_bring_back_a_corrected_guess(run, store, text):
     run("Item code,Description,Qty\nMUG,Blue,10\n", "adjust", "3=subtract", "y")
     assert (run(text, "adjust").status, mugs(store)) == (2, 90)
@@ -237,7 +242,7 @@ def test_other_kind_does_not_change_the_roles_of_a_remembered_layout(run, store)
 def test_dry_run_also_confirms_the_second_kind_of_a_name(run, store):
     for kind in "receive", "set":
         run("Code,Qty,Warehouse\nMUG,1,north\n", f"{kind} --remember acme --dry-run")
-    assert run("Code,Qty,Warehouse,Farbton\nMUG,5,north,blau\n", "set --remember acme").status == 2
+    assert run("Code,Menge,Warehouse\nMUG,5,north\n", "set --remember acme").status == 2
 
 
 def test_remembered_job_survives_new_headings_in_a_new_encoding(run, store):
@@ -317,3 +322,53 @@ def test_new_item_scale_is_saved_with_the_layout(run, store, headings, asks):
     if asks:
         assert run(whole, "set --in-units").status == 0
     assert [store.level(sku).on_hand for sku in ("MUG", "TEA", "OATS")] == [5, 2_000, 2_500]
+
+
+# --- doubts -------------------------------------------------------------------------------------
+
+SECOND_QUANTITY = "sku,quantity,Zorp\nMUG,{},4\nCUP,3,3\n"
+SUBHEADING = "sku,quantity\nCUP,3\nZorp goods,\nMUG,{}\n"
+
+
+@pytest.mark.parametrize("text", [SECOND_QUANTITY, SUBHEADING])
+@pytest.mark.parametrize("options", ["receive", "receive --remember acme"])
+def test_doubt_is_a_choice_until_it_is_confirmed(run, store, text, options):
+    assert (run(text.format(5), options, "q").status, mugs(store)) == (2, 100)
+    shown = run(text.format(5), options, "y").out
+    assert "(default)" in shown.partition("TIME LIMIT")[0]
+    (doubt,) = re.findall("question: (.*)", shown)
+    assert (shown.count(doubt), mugs(store)) == (1, 105)
+    assert run(text.format(6), options, "q").status == 0
+    assert (run(text.format(7), f"{options} --json").json["doubts"], mugs(store)) == ([], 118)
+
+
+def test_doubt_comes_up_under_confirmed_headings_and_its_answer_is_saved(run, store):
+    run("sku,quantity,Zorp\nMUG,1,1\nCUP,3,3\n", "receive", "y")
+    assert (run(SECOND_QUANTITY.format(5), "receive", "a1", "y").status, mugs(store)) == (0, 105)
+    assert (run(SECOND_QUANTITY.format(6), "receive").status, mugs(store)) == (0, 109)
+
+
+def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store):
+    options = "receive --remember acme --map sku=sku"
+    (doubt,) = run(SECOND_QUANTITY.format(5), f"{options} --dry-run --json").json["doubts"]
+    assert doubt["answers"][-1]["usage"] == "--map Zorp="
+    for _ in range(2):
+        ran = run(SECOND_QUANTITY.format(5), options)
+        assert (ran.status, ran.out.count(doubt["text"]), mugs(store)) == (0, 1, 105)
+        assert "--map Zorp=quantity" in ran.out
+
+
+def test_dry_run_with_remember_confirms_first_and_later_doubts(run):
+    options = "receive --remember acme --json"
+    for text in SUBHEADING, SECOND_QUANTITY:
+        assert run(text.format(5), f"{options} --dry-run").json["doubts"]
+        assert not run(text.format(6), options).json["doubts"]
+
+
+@pytest.mark.parametrize("headings", ["Code,Qty", "sku,quantity"])
+@pytest.mark.parametrize("options", ["adjust", "adjust --remember acme"])
+def test_correction_still_applies_after_an_unknown_column_is_added(run, store, headings, options):
+    run(f"{headings},Blip\nMUG,10,x\n", options, "2=subtract", "y")
+    ran = run(f"{headings},Blip,Zorp\nMUG,5,x,4\nCUP,3,x,3\n", options)
+    assert (ran.status, mugs(store)) == (0, 85)
+    assert "Zorp" in ran.out

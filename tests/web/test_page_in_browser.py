@@ -379,3 +379,23 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
     expect(page.get_by_text("gespeicherte Layout")).to_be_visible()
     page.get_by_label("Erä", exact=True).select_option("ignore")
     expect(page.get_by_role("button", name="Datei buchen")).to_be_disabled()
+
+
+def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
+    page.goto("/ui/files?lang=de")
+    page.locator("[name=kind][value=set]").check()
+    content = b"sku,on_hand,Zorp\nTEE,5,4\nSALZ,3,3\n"
+    file = {"name": "lager.csv", "mimeType": "text/csv", "buffer": content}
+    page.locator("[type=file]").set_input_files(file)
+    page.locator("#upload button").click()
+    answers = page.locator("#questions [type=radio]")
+    expect(answers.last).to_be_checked()
+    if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+        page.screenshot(path=f"{folder}/doubt.png", full_page=True)
+    answers.first.check()
+    book = page.get_by_role("button", name="Datei buchen")
+    expect(book).to_be_disabled()
+    page.locator("#questions button").click()
+    book.click()
+    expect(page.locator("#booked")).to_be_visible()
+    assert shop.client.level("TEE").on_hand == 4

@@ -505,3 +505,17 @@ async def test_page_offers_decimals_for_new_items(browser, client):
     await browser.press("Update the preview", **browser.choice("3 decimal places"))
     await browser.press("Book the file")
     assert await client.available("TEA") == 1_500
+
+
+@pytest.mark.parametrize(
+    "content",
+    ["sku,quantity,Zorp\nMUG,{},4\nMUG,3,3\n", "sku,quantity\nMUG,3\nZorp goods,\nMUG,{}\n"],
+)
+async def test_doubt_is_a_preselected_choice_until_a_booking_confirms_it(browser, client, content):
+    text = await browser.upload(content.format(5), "receive")
+    assert "“Zorp" in text
+    assert "Zorp" not in text.partition("Remarks")[2]
+    assert re.findall(r'( checked)? name="answer-0"', browser.html)[-2:] == ["", " checked"]
+    await browser.press("Book the file")
+    assert await client.available("MUG") == 13
+    assert "Questions about this file" not in await browser.upload(content.format(6), "receive")

@@ -44,6 +44,14 @@ async def test_unreadable_upload_returns_400_without_a_local_path(call):
         assert "/file." not in rejected.json["detail"]
 
 
+async def test_import_report_has_doubts_with_answers_as_parameters(call):
+    body = b"sku,on_hand,Zorp\nMUG,5,4\nCUP,3,3\n"
+    (doubt,) = (await call("POST", "/imports/set?dry_run=true", body=body)).json["doubts"]
+    confirming = doubt["answers"][-1]["usage"]
+    report = (await call("POST", f"/imports/set?dry_run=true&{confirming}", body=body)).json
+    assert (confirming, report["doubts"]) == ("map=Zorp=", [])
+
+
 async def test_upload_returns_507_if_the_disk_is_full(call, monkeypatch):
     async def disk_is_full(*_):
         raise OSError(28, "No space left on device")

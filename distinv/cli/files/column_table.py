@@ -30,6 +30,7 @@ ROLE_MEANINGS = {
     "cancelled_quantity": "units cancelled so far",
     "sale_reference": "order that a return is for",
     "pack_size": "units per pack",
+    "packs": "full packs beside the loose units",
     "subtract": "units to take away",
     "tracked": "yes if the line counts",
     "untracked": "yes to skip the line",

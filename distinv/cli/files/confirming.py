@@ -34,6 +34,7 @@ class _Attempt(NamedTuple):
     """The preview, or None if the file could not be read."""
     questions: Sequence[Question] = ()
     problem: str = ""
+    doubts: Sequence[Question] = ()
 
 
 class Dialog:
@@ -92,10 +93,12 @@ class Dialog:
             self._attempt = _Attempt(None, problem=str(error))
         else:
             self._review.show_roles_of(report.layout)
-            self._attempt = _Attempt(report, report.questions)
+            self._attempt = _Attempt(report, report.questions, doubts=report.doubts)
 
     def _needs_answer(self) -> bool:
-        """Return whether the import would stop at a question that the person can answer."""
+        """Return whether the import has a doubt, or would stop at a question that has answers."""
+        if self._attempt.doubts:
+            return True
         if self._review.sheet_question:
             return True  # The person may be importing each sheet in turn.
         if self._attempt.report is not None and not self._blocking_lines():
@@ -115,8 +118,8 @@ class Dialog:
         return self._review.options["dry_run"] or not self._blocking_lines()
 
     def _questions(self, limit: int = QUESTIONS_SHOWN) -> list[Question]:
-        """Return the import's first questions, and the dialog's own about invalid lines."""
-        questions = list(self._attempt.questions[:limit])
+        """Return the import's first questions, its doubts, and a question about invalid lines."""
+        questions = [*self._attempt.questions[:limit], *self._attempt.doubts]
         if self._review.sheet_question:
             questions.insert(0, self._review.sheet_question)
         if count := self._blocking_lines():
@@ -131,8 +134,8 @@ class Dialog:
         This is the only prompt with a time limit. Raises Unattended.
         """
         if self._may_confirm():
-            if self._review.sheet_question:
-                self._offer([self._review.sheet_question])
+            optional = [self._review.sheet_question, *self._attempt.doubts]
+            self._offer([question for question in optional if question])
             prompt = f"Reading {self._table.summary()}. Press Enter to check, y to confirm, or"
         else:
             self._offer(self._questions(limit=1))
@@ -162,7 +165,8 @@ class Dialog:
             for choice in question.answers:
                 code = f"a{len(self._offered) + 1}"
                 self._offered[code] = choice
-                say(f"  {code}: {choice.label}")
+                is_default = question in self._attempt.doubts and choice is question.answers[-1]
+                say(f"  {code}: {choice.label}{' (default)' if is_default else ''}")
 
     def _next_entry(self) -> str:
         """List what the person can enter now, and wait for it."""

@@ -19,7 +19,7 @@ from distinv.cli.files.remembering import NextFile, Remembered
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
-from distinv.files.reviewing.review import LayoutReview, combined
+from distinv.files.reviewing.review import LayoutReview, combined, confirmed
 from distinv.files.reviewing.saved_layouts import SavedLayouts, config_folder, save_layout
 from distinv.layout import Layout
 from distinv.model import ImportReport
@@ -48,13 +48,24 @@ def _run(options: argparse.Namespace, given: dict[str, Any], *, may_ask: bool) -
     saved = None if options.layout else remembered.load()  # An explicit layout replaces it.
     if saved is None:
         result = _import_first(options, given, remembered, may_ask=may_ask)
-        _save(result.report, remembered.path)
+        _save(_to_remember(options, result.report), remembered.path)
         remembered.mark(is_confirmed=result.is_confirmed)
         return result.report
     report = _import_remembered(options, given, remembered, saved)
-    if report.layout != saved:
-        _save(report, remembered.path)
+    to_save = _to_remember(options, report)
+    if to_save.layout != saved:
+        _save(to_save, remembered.path)
     return report
+
+
+def _is_check(options: argparse.Namespace) -> bool:
+    """Return whether a run with `--remember` has no purpose but to check and save the guesses."""
+    return options.dry_run and not options.map and not options.status
+
+
+def _to_remember(options: argparse.Namespace, report: ImportReport) -> ImportReport:
+    """Return the report whose layout is saved. A check prints the doubts for the last time."""
+    return confirmed(report) if _is_check(options) else report
 
 
 def _import_first(
@@ -77,9 +88,7 @@ def _import_first(
             "save one"
         )
     result = _import_reviewed(options, combined(mappings, given), may_ask=may_ask)
-    has_mappings = options.map or options.status or any(mappings.values())
-    if options.dry_run and not has_mappings:
-        # With no mapping to remember, the only purpose of the run is to check and save the guesses.
+    if _is_check(options) and not any(mappings.values()):
         return _Result(result.report, is_confirmed=True)
     return result
 
@@ -145,8 +154,8 @@ def _import_reviewed(
         say(f"note: reading the sheet {sheet!r}, which was chosen last time", to=sys.stderr)
     if may_ask:
         if preview := _confirm(options, review, locations):
-            _save(preview, review.path)
-            report = _import(options, review.arguments)
+            _save(confirmed(preview), review.path)
+            report = confirmed(_import(options, review.arguments))
             return _Result(evolve(report, unconfirmed=()), is_confirmed=True)
     else:
         review.find_saved(Path(options.file), locations)

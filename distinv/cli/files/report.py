@@ -18,11 +18,12 @@ _NAMES_SHOWN = 5
 
 def show_preview(preview: ImportReport, earlier: ImportReport | None) -> None:
     """Print the parts of a dry run that differ from the `earlier` one, which is on the screen."""
+    from distinv.files.reviewing.review import notes_without
 
     def has_changed(*fields: str) -> bool:
         return any(getattr(preview, name) != getattr(earlier, name, None) for name in fields)
 
-    for note in preview.notes:
+    for note in notes_without(preview.doubts, preview):  # The dialog offers these as choices.
         if earlier is None or note not in earlier.notes:
             say(f"note: {note}")
     if has_changed("new_items", "new_locations"):
@@ -51,8 +52,13 @@ def _show_totals(preview: ImportReport) -> None:
 
 def show_details(report: ImportReport) -> None:
     """Print all but the summary. A dry run shows more, because it is there to be checked."""
-    for note in report.notes:
+    from distinv.cli.files.questions import lines_of
+    from distinv.files.reviewing.review import notes_without
+
+    for note in notes_without(report.doubts, report):
         say(f"note: {note}")
+    for doubt in report.doubts:
+        say(*lines_of([doubt], "note: "))
     if report.dry_run:
         _show_mapped_columns(report)
     if report.unused_columns:

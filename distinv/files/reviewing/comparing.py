@@ -59,6 +59,17 @@ def _is_from_another_source(saved: Layout, suggested: Layout) -> bool:
     return new_roles == ["sku"] and absent_roles - DESCRIPTIVE_ROLES > {"sku"}
 
 
+def only_gained_unknown_columns(saved: Layout, suggested: Layout) -> bool:
+    """Return whether a file has all the saved headings, and further ones that suggest no role."""
+    from distinv.files.suggesting.draft import roles_by_heading  # Slow to load.
+
+    known = roles_in(suggested, saved.columns)
+    gained = suggested.columns.keys() - known.keys()
+    if not gained or len(known) < len(saved.columns):
+        return False
+    return gained.isdisjoint(roles_by_heading(list(suggested.columns), suggested.kind, ()))
+
+
 def disputed_columns(saved: Layout, suggested: Layout) -> list[str]:
     """Return the shared headings whose two roles could give different stock.
 

@@ -2,7 +2,8 @@
 
 A file with similar headings is either a changed export from the same source, which needs the
 person's corrections, or comes from another source, which must not get them. If both readings are
-plausible and give different stock, the match has a doubt.
+plausible and give different stock, the match has a doubt. Further columns with unknown headings are
+no sign of another source.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from distinv.files.reviewing.comparing import (
     carried_over,
     disputed_columns,
     lost_columns,
+    only_gained_unknown_columns,
     roles_in,
     similarity,
 )
@@ -70,8 +72,9 @@ def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
     if path.name == file_name_of(saved, saved.location):
         saved = evolve(saved, location=None)  # The location came from that file's title.
 
+    is_extended = only_gained_unknown_columns(saved, draft.layout)
+    corrected = [] if is_extended else _corrected_guesses(saved, draft)
     # Among equally similar layouts, a correction in any one of them is a reason to ask.
-    corrected = _corrected_guesses(saved, draft)
     for rival in rivals:
         disputed = disputed_columns(layouts[rival], saved)
         corrected += [label for label in disputed if label in draft.layout.columns]
@@ -82,7 +85,7 @@ def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
             label=corrected[0],
         )
         return Match(path=path, layout=saved, is_exact=False, doubt=doubt)
-    if draft.is_certain:
+    if draft.is_certain and not is_extended:
         return None  # The file explains itself, so it needs nothing from another layout.
     layout = saved  # By this layout, the import asks about each changed heading that matters.
     if not disputed_columns(saved, draft.layout) and not lost_columns(saved, draft.layout):

@@ -12,12 +12,12 @@ from attrs import evolve, fields_dict
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
-from distinv.files.reviewing.comparing import roles_in
+from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
 from distinv.files.reviewing.matching import Match, exact_match, nearest_match
 from distinv.files.reviewing.saved_layouts import SavedLayouts, file_name_of
 from distinv.files.suggesting.dated_sheets import is_period
 from distinv.layout import IGNORE, Layout
-from distinv.model import MAIN, Answer, Question
+from distinv.model import MAIN, Answer, ImportReport, Question
 
 if TYPE_CHECKING:
     from distinv.files.suggesting.draft import Draft
@@ -40,6 +40,25 @@ def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -
     reading = {name: options[name] for name in fields_dict(ReadingOptions) if name in options}
     reading["guess"] = True
     return draft(file, options["kind"], locations, **reading)
+
+
+def confirmed(report: ImportReport) -> ImportReport:
+    """Return the report of a file that a person has accepted, with its doubts decided.
+
+    The last answer of a doubt changes no stock, so the file need not be read again.
+    """
+    assert report.layout is not None
+    layout = report.layout
+    for doubt in report.doubts:
+        answered = overridden(layout, ReadingOptions(**doubt.answers[-1].options), amount="")
+        layout = evolve(answered, scans=layout.scans)
+    return evolve(report, layout=layout, doubts=(), notes=notes_without(report.doubts, report))
+
+
+def notes_without(questions: Sequence[Question], report: ImportReport) -> tuple[str, ...]:
+    """Return the report's notes, except for those that repeat one of these questions."""
+    texts = {question.text for question in questions}
+    return tuple(note for note in report.notes if note not in texts)
 
 
 class LayoutReview:
@@ -140,9 +159,11 @@ class LayoutReview:
                 continue
             with suppress(InvalidRequest):  # This file lacks the sheet.
                 found = draft_of(file, locations, self.options | {"sheet": layout.sheet}).layout
-                if found.sheet and path.name == file_name_of(found, title_location=None):
+                is_same = path.name == file_name_of(found, title_location=None)
+                is_extended = not layout.location and only_gained_unknown_columns(layout, found)
+                if found.sheet and (is_same or is_extended):
                     chosen.append(layout.sheet)
-        if len(chosen) != 1:
+        if len(set(chosen)) != 1:
             return ""
         try:
             draft_of(file, locations, self.options)

@@ -21,6 +21,7 @@ from distinv.api.history.reading import (
 )
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
+from distinv.files.reviewing.review import confirmed
 from distinv.model import ImportReport
 from distinv.web.page import upload_layouts
 from distinv.web.page.spreadsheets import separator_of
@@ -48,7 +49,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     else:
         upload.was_booked_before = kind in ("receive", "adjust") and await _has_begun(visit, report)
         upload.report = report
-        upload.questions = report.questions
+        upload.questions = (*report.questions, *report.doubts)
 
 
 async def _has_begun(visit: Visit, report: ImportReport) -> bool:
@@ -87,8 +88,8 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     upload.report = report
     upload.content = None
     upload.questions = ()
-    if upload.answered or not upload.review.is_built_in:
-        await anyio.to_thread.run_sync(_save_layout, upload, report)
+    if upload.answered or report.doubts or not upload.review.is_built_in:
+        await anyio.to_thread.run_sync(_save_layout, upload, confirmed(report))
     await visit.catch_up(report.seq)
 
 

@@ -13,6 +13,7 @@ from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unava
 from distinv.files.orders.booking import RECORDS_CANCELLATIONS
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.reading.import_rows import FILE_KINDS
+from distinv.files.reviewing.review import notes_without
 from distinv.model import Count
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
@@ -213,10 +214,13 @@ def _take_columns(visit: Visit, upload: UploadedFile) -> None:
 
 async def _render(visit: Visit, upload: UploadedFile) -> Response:
     choices = await _choices(visit) if upload.state == "preview" else {}
+    questions = upload.questions[:QUESTIONS_SHOWN]
     return visit.render(
         "upload",
         upload=upload,
-        questions=upload.questions[:QUESTIONS_SHOWN],
+        questions=questions,
+        doubts=upload.report.doubts if upload.report else (),
+        notes=notes_without(questions, upload.report) if upload.report else (),
         has_cancellations=upload.report and RECORDS_CANCELLATIONS in upload.report.notes,
         **choices,
     )

@@ -14,3 +14,9 @@ byId("columns")?.addEventListener("change", () => {
   for (const button of document.querySelectorAll(outdated)) button.disabled = true;
   byId("columns").querySelector("button").classList.remove("plain");
 });
+byId("questions")?.addEventListener("change", () => {
+  // Only doubts have a preselected answer, which booking would confirm instead of the chosen one.
+  if (!byId("questions").querySelector("[checked]:not(:checked)")) return;
+  for (const button of document.querySelectorAll("#decision [value=book] ~ button")) button.disabled = true;
+  byId("questions").querySelector("button").classList.remove("plain");
+});
