@@ -25,7 +25,7 @@ def heading_of(cell: object) -> str:
 def _normalized(text: str) -> str:
     """Keep only letters and digits, in lower case. Decomposed accents are dropped too."""
     lowercase = unicodedata.normalize("NFKD", text).casefold()
-    return _NOT_ALPHANUMERIC.sub("", lowercase).replace("ł", "l")
+    return _NOT_ALPHANUMERIC.sub("", lowercase)
 
 
 @frozen(slots=False, eq=False)
@@ -38,7 +38,9 @@ class Words:
     @cached_property
     def keys(self) -> frozenset[str]:
         """The entries as `heading_of` normalizes them. A symbol such as `+` stays as it is."""
-        return frozenset(heading_of(spelling) or spelling for spelling in self.spellings)
+        keys = frozenset(heading_of(spelling) or spelling for spelling in self.spellings)
+        # A file may omit a stroke, but not add one: Polish `skład` is not Czech `sklad`.
+        return keys | {key.replace("ł", "l") for key in keys}
 
     @cached_property
     def exact(self) -> frozenset[str]:
@@ -126,6 +128,11 @@ def _plain_words(text: str) -> str:
     unaccented = "".join([char for char in spaced if not unicodedata.combining(char)])
     lowercase = unaccented.casefold().replace("ł", "l")  # Unicode does not decompose this letter.
     return " ".join(re.findall(r"[^\W_]+", lowercase))
+
+
+def words_in(text: str) -> list[str]:
+    """Return the normalized words of a text, also of one like `packSize`, without numbers."""
+    return re.findall(r"[^\W\d]+", _plain_words(text[:HEADING_CHARS]))
 
 
 def status_key(text: str) -> str:

@@ -43,6 +43,10 @@ def written(folder: Path, text: str) -> Path:
         ("receive", "sku,qty,Whse code / CUP,5,N1 / JUG,6,N2", "N1"),
         ("set", "sku,qty,Paikka / CUP,5,Oulu / JUG,6,main", "Oulu"),
         ("set", "Stock Branch South! sku,qty / CUP,5", "Branch South"),
+        ("set", "Filiale Ulm! sku,qty / CUP,5", "Filiale Ulm"),
+        ("set", "Depot B! sku,qty / CUP,5", "Depot B"),
+        ("set", "East Shop! sku,qty / CUP,5", "East Shop"),
+        ("set", "sku,qty,Sklad / CUP,5,Brno / JUG,6,Praha", "Brno"),
         ("set", "Filiale 2! sku,qty / CUP,5", "Filiale 2"),
         ("receive", "Date:,1 May,Warehouse:,Leeds / sku,qty / CUP,5", "Leeds"),
     ],
@@ -90,6 +94,7 @@ def test_import_asks_about_a_name_of_an_existing_location(
         ("set", "sku,qty,Whse code / CUP,5,Main warehouse", True),
         ("set", "sku,qty,Web site / CUP,5,https://example.org/cup", True),
         ("set", "sku,qty,Store id / CUP,5,1", True),
+        ("set", "sku,qty,Skład / CUP,5,100% bawełna / JUG,6,len", True),
         ("set", "Warehouse: All / sku,qty / CUP,5", True),
         ("set", "The Corner Shop / sku,qty / CUP,5", True),
         ("set", "Shop export 2026! sku,qty / CUP,5", True),
@@ -105,3 +110,25 @@ def test_report_says_that_the_default_location_was_assumed(
     assert store.level("CUP").on_hand == 5
     notes = [note for note in report.notes if "booked at 'main'" in note]
     assert len(notes) == is_noted
+
+
+def test_sheet_that_only_sounds_like_a_location_is_a_doubt_until_it_is_answered(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    path = written(tmp_path, "Lager Getränke! sku,qty / CUP,5")
+    preview: Any = {"kind": "set", "dry_run": True}
+    report = store.import_file(path, **preview)
+    (doubt,) = report.doubts
+    assert store.import_file(path, layout=report.layout, **preview).doubts == (doubt,)
+    for layout in None, report.layout:
+        confirmed = store.import_file(path, layout=layout, **doubt.answers[-1].added_to(preview))
+        assert (confirmed.doubts, confirmed.new_locations) == ((), ())
+        assert store.import_file(path, layout=confirmed.layout, **preview).doubts == ()
+
+
+def test_sheet_that_is_named_like_an_existing_branch_stops_the_import(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    store.put_location("Leeds Shop")
+    with pytest.raises(AnswerNeeded, match="York Shop"):
+        store.import_file(written(tmp_path, "York Shop! sku,qty / CUP,5"), kind="set")

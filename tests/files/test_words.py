@@ -12,7 +12,7 @@ import pytest
 
 import distinv
 from distinv.files.suggesting.topics import Subject
-from distinv.files.words import MONTH_NAMES, Words, heading_of, status_key, vocabulary, words_for
+from distinv.files.words import MONTH_NAMES, Words, status_key, vocabulary, words_for
 from distinv.layout import Meaning
 
 PACKAGE = Path(distinv.__file__).parent
@@ -73,7 +73,7 @@ def test_no_word_has_contradictory_meanings(meanings):
 
 def test_every_status_is_found_as_it_is_spelled():
     for spelling in words_for(*STATUSES).spellings:
-        assert status_key(spelling) == heading_of(spelling)
+        assert status_key(spelling) in Words((spelling,)).keys
 
 
 def test_polish_l_matches_with_and_without_its_stroke():

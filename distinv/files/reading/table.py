@@ -68,6 +68,8 @@ class Table:
     """Notes for the import report on how the file was read."""
     doubts: list[Question] = field(factory=list)
     """What the latest reading did not understand. This is reported, but stops nothing."""
+    title_doubts: list[Question] = field(factory=list)
+    """The doubts about the sheet's name, with which every reading starts."""
     digest: str = ""
     is_plain: bool = True
     """Whether every imported column has one of distinv's standard headings."""

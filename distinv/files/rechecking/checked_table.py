@@ -78,13 +78,8 @@ class CheckedTable(WatchedTable):
                 "subtracted too",
                 word=word,
             )
-            self._warn(note)
-        return False
-
-    def _warn(self, note: str) -> None:
-        """Add a note to the report only once, although a file is read several times."""
-        if note not in self.notes:
             self.notes.append(note)
+        return False
 
     def _is_guessed_direction(self, word: str) -> bool:
         """Return whether nobody can have decided the word, so that asking repeats no question."""
@@ -148,7 +143,7 @@ class CheckedTable(WatchedTable):
             if role:
                 continue
             if not lost and may_add(label, self):
-                self._warn(Message("ignored the new column {label!r:.60}", label=label))
+                self.notes.append(Message("ignored the new column {label!r:.60}", label=label))
             else:
                 new.append(label)
         # A new key may be the new name of a lost one, so it is asked about first.
@@ -175,7 +170,7 @@ class CheckedTable(WatchedTable):
         if not self._has_skipped and not self._has_only_a_remark():
             self._check_usable_rows()
         if self._usable_rows.has_rows:
-            self._check_sections()
+            self._default_location.check()
         self._doubt_guessed_unit()
         self._warn_of_borrowed_decimal()
 
@@ -194,7 +189,7 @@ class CheckedTable(WatchedTable):
             if self.layout.statuses.get(no_sku) != "skip" and not self._has_no_goods():
                 accept = answer(Message("accept days without any SKU"), statuses={no_sku: "skip"})
                 raise asking(evolve(question, answers=(*question.answers, accept))) from None
-            self._warn(Message("no line has a SKU, so nothing was sold; check the export"))
+            self.notes.append(Message("no line has a SKU, so nothing was sold; check the export"))
 
     def _has_no_goods(self) -> bool:
         """Return whether each line is a charge such as `Tip`, or is void, and so needs no SKU."""
@@ -220,7 +215,7 @@ class CheckedTable(WatchedTable):
             number=number,
             mark=self.number_format.expected,
         )
-        self._warn(note)
+        self.notes.append(note)
 
     def _has_only_a_remark(self) -> bool:
         """Return whether the only row is like `No records found`, the export of a quiet day."""
@@ -236,16 +231,6 @@ class CheckedTable(WatchedTable):
         """Return the roles of all headings or JSON keys, with the ignored ones free to offer."""
         columns = Columns(self.headings, self.wanted).choose(self.layout.columns)
         return undecided(columns, self.layout, with_unknown=True)
-
-    def _check_sections(self) -> None:
-        """Ask if lines are grouped under branch names, as all would be booked at one location."""
-        try:
-            self._default_location.check()
-        except AnswerNeeded as error:
-            # A person who wrote a layout for such files may call the default location otherwise.
-            is_existing = error.questions[0].subject in self.locations
-            if is_existing or not self.has_handwritten_layout:
-                raise
 
     def _doubt_guessed_unit(self) -> None:
         """Drop `in_units` if it only comes from an earlier file's fractions, and may not apply.

@@ -17,7 +17,6 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, Wanted, ignore, positions_of
 from distinv.files.reading.corrections import SIGNED
 from distinv.files.reading.opening import (
-    HEADING_ROWS,
     JSON_START,
     candidates_of,
     finish_opening,
@@ -30,10 +29,10 @@ from distinv.files.rechecking.checked_table import CheckedTable
 from distinv.files.rechecking.encoding import choose_decoding
 from distinv.files.rechecking.headings import find_headings
 from distinv.files.rechecking.ignored_columns import undecided
-from distinv.files.rechecking.location import check_location
 from distinv.files.rechecking.sheets import candidate_sheets
 from distinv.files.suggesting.dated_sheets import other_periods
-from distinv.files.suggesting.roles_by_values import are_scans, date_position, find_direction
+from distinv.files.suggesting.roles_by_values import is_scan_detail, roles_by_values
+from distinv.files.suggesting.titles import check_location
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
@@ -185,39 +184,14 @@ def _assign_roles(table: Table) -> None:
     if table.layout.is_guess(f"columns.{table.heading_for('sku')}"):
         columns.mapped.discard("sku")  # The existing items may point to another column.
     if table.heading_line:
-        trial = _trial_table(table)
+        reopened = undecided(columns, table.layout)
         is_chosen = table.layout.is_decision("scans") or table.has_handwritten_layout
         if table.has_scans and not is_chosen:
-            _check_scans(trial)
-        if table.options.guess:
-            _adopt_roles_by_values(table, trial)
+            _check_scans(table, reopened)
+        if table.options.guess:  # A column may have been uniform or empty in the first file.
+            for role, position in roles_by_values(table, reopened).items():
+                _adopt(table, role, position)
     table.note_headings(RowReader(columns, table.layout))
-
-
-def _trial_table(table: Table) -> Table:
-    """Return a copy with the guesses reopened, so that guessing cannot alter the real columns."""
-    return Table(
-        table.layout,
-        table.wanted,
-        table.options,
-        table.locations,
-        source=table.source,
-        columns=undecided(table.columns, table.layout),
-        heading_line=table.heading_line,
-    )
-
-
-def _adopt_roles_by_values(table: Table, trial: Table) -> None:
-    """Read a direction or a date from a column that was uniform or empty in the first file."""
-    if table.kind == "adjust" and "direction" not in table.columns.cells:
-        find_direction(trial)
-        for found_at in trial.columns.cells.get("direction", ()):
-            _adopt(table, "direction", found_at)
-    elif table.kind == "orders":
-        first_rows = [row.cells for row in islice(table.cell_rows(), HEADING_ROWS)]
-        position = date_position(trial.columns, first_rows)
-        if position is not None:
-            _adopt(table, "date", position)
 
 
 def _adopt(table: Table, role: str, position: int) -> None:
@@ -230,23 +204,20 @@ def _adopt(table: Table, role: str, position: int) -> None:
             table.layout = evolve(table.layout, columns={**roles, label: role}, guessed=guessed)
 
 
-def _check_scans(trial: Table) -> None:
+def _check_scans(table: Table, columns: Columns) -> None:
     """Ask if the first file looked like scans of one unit each, but this one has quantities."""
-    columns = trial.columns
     for position in columns.unused:
-        trial.columns = evolve(columns, cells={"sku": columns.cells["sku"]}, unused=[position])
-        first_cells = [str(cell) for cell in islice(trial.column(position), 3)]
+        first_cells = [str(cell) for cell in islice(table.column(position), 3)]
         numbers_a_short_file = first_cells in (["1"], ["1", "2"])
-        if not numbers_a_short_file and not are_scans(trial):
+        if not numbers_a_short_file and not is_scan_detail(table, position):
             label = columns.label(position)
             text = Message(
                 "the layout counts each line as one unit, but column {label!r:.60} may hold "
                 "quantities",
                 label=label,
             )
-            read = answer(Message("read it as the quantity"), columns={label: trial.wanted.amount})
+            read = answer(Message("read it as the quantity"), columns={label: table.wanted.amount})
             raise asking(Question("column", label, text, (read, ignore(label))))
-    trial.columns = columns
 
 
 def _record_sheet(table: Table, path: Path, sheet: str, saved: Layout) -> None:

@@ -9,7 +9,6 @@ from attrs import evolve
 
 from distinv._util.messages import Message, term
 from distinv.files.parsing.encodings import inspect_file
-from distinv.files.questions import asking
 from distinv.files.reading import opening
 from distinv.files.reading.columns import Wanted
 from distinv.files.reading.options import ReadingOptions
@@ -17,8 +16,13 @@ from distinv.files.reading.row_reader import RowReader
 from distinv.files.suggesting.dated_sheets import other_periods
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.heading_row import find_heading_row
-from distinv.files.suggesting.roles_by_values import find_direction
-from distinv.files.suggesting.titles import accept_mentions, find_mentions
+from distinv.files.suggesting.roles_by_values import roles_by_values
+from distinv.files.suggesting.titles import (
+    accept_mentions,
+    check_location,
+    find_mentions,
+    single_location,
+)
 from distinv.layout import Layout
 
 
@@ -46,6 +50,8 @@ def open_table(
         if isinstance(options.columns, Mapping):
             table.columns.mapped.update(options.columns.values())
         opening.finish_opening(table, path, content, "")
+        if kind == "orders":
+            table.find_date_key()
     else:
         sources = opening.candidates_of(path, content, options)
         if all(next(rows(0, 0), None) is None for rows in sources.values()):
@@ -56,13 +62,10 @@ def open_table(
         opening.finish_opening(table, path, content, sheet_or_separator)
         sheet = sheet_or_separator if format == "xlsx" else ""
         _check_titles(table, sheet)
-        accept_mentions(table, sheet)
         if sheet and options.sheet:
             table.layout = evolve(table.layout, other_sheets=other_periods(path, sheet))
-        if kind == "adjust" and not table.is_listed:
-            find_direction(table)
-    if kind == "orders":
-        table.find_date()
+        for role, position in roles_by_values(table, table.columns).items():
+            table.columns.assign(role, position)
     table.layout = table.suggest(table.columns)
     table.note_headings(RowReader(table.columns, table.layout))
     if table.columns.system is not None:
@@ -75,15 +78,11 @@ def _check_titles(table: GuessedTable, sheet: str) -> None:
 
     The lines would otherwise be booked at the default location. A draft suggests the location.
     """
-    if "location" not in table.wanted.all or table.kind == "count":
-        return  # Items have no location, and a stocktake has its own.
-    if table.location or "location" in table.columns.cells:
-        return
-    if table.is_listed or table.wanted.amount not in table.columns.cells:
-        return  # An answer needs the heading of the one quantity.
-    mention = next(find_mentions(table, sheet), None)
-    if mention is None:
-        return
-    if not table.is_draft:
-        raise asking(mention.question(table))
-    table.layout = evolve(table.layout, location=mention.likeliest_first[0])
+    has_one_quantity = table.wanted.amount in table.columns.cells  # An answer needs its heading.
+    if has_one_quantity and not table.location and single_location(table):
+        if not table.is_draft:
+            check_location(table, sheet)
+            return
+        if mention := next(find_mentions(table, sheet), None):
+            table.layout = evolve(table.layout, location=mention.names[0])
+    accept_mentions(table, sheet)

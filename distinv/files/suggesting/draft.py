@@ -22,7 +22,7 @@ from distinv.files.suggesting.guessed_table import GuessedTable, first_roles
 from distinv.files.suggesting.titles import find_mentions
 from distinv.files.words import flag_key, status_key
 from distinv.layout import IGNORE, Layout
-from distinv.model import Question
+from distinv.model import MAIN, Question
 
 SAMPLES = 3
 _SAMPLED_ROWS = 1_000
@@ -179,10 +179,10 @@ def _title_question(table: Table) -> Question | None:
     mention = next(find_mentions(table, sheet), None)
     if mention is None:
         return None
-    if table.kind == "set" and len(mention.names) == 1:
+    if table.kind == "set" and len(mention.names) == 1 and mention.is_recognized:
         # A stock list is about the location in its title, whereas goods may also come from there.
         return None
-    return mention.question(table)
+    return mention.question(MAIN, table)
 
 
 def _sample_values(table: Table) -> dict[str, list[str]]:

@@ -23,7 +23,7 @@ from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.missing_columns import missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock
-from distinv.files.suggesting.roles_by_values import are_days, column_with_skus, date_position
+from distinv.files.suggesting.roles_by_values import are_days, column_with_skus, find_date
 from distinv.files.suggesting.row_checks import sample_rows
 from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
 from distinv.files.suggesting.topics import is_lot_detail, names_lot, names_price
@@ -42,7 +42,7 @@ class GuessedTable(WatchedTable):
     _harmless_statuses: dict[str, list[str]] = field(factory=dict)
     """The words in each status column of a delivery, if every line is booked."""
     _date_key: str | None = None
-    """The heading or JSON key that its values showed to be the day of the sale."""
+    """The JSON key that its values showed to be the day of the sale."""
 
     # --- suggesting the layout ------------------------------------------------------------------
 
@@ -62,19 +62,13 @@ class GuessedTable(WatchedTable):
                     raise
                 given = answered
 
-    def find_date(self) -> None:
-        """Read the first column of dates as the day of the receipts, whose numbers may restart."""
-        source = self.source(self.heading_line, len(self.headings))
-        rows = [row.cells for row in islice(source, HEADING_ROWS)]
-        columns = self.columns
-        if self.is_json:  # The object with the most keys stands in for the headings.
-            keys = list(max(rows, key=len, default=()))
-            columns = self.find_columns(keys[:COLUMNS_MAX])
-            rows = [[row.get(key) for key in columns.headings] for row in rows]
-        position = date_position(columns, rows)
-        if position is not None:
-            columns.assign("date", position)
-            self._date_key = columns.headings[position]
+    def find_date_key(self) -> None:
+        """Read the first JSON key with dates as the day of the receipts."""
+        objects = [row.cells for row in islice(self.source(0, 0), HEADING_ROWS)]
+        keys = list(max(objects, key=len, default=()))[:COLUMNS_MAX]  # These stand in for headings.
+        rows = [[cells.get(key) for key in keys] for cells in objects]
+        if found := find_date(self.find_columns(keys), rows):
+            self._date_key = keys[found["date"]]
 
     def suggest(self, columns: Columns) -> Layout:
         """Return the layout for these columns, and record which of its roles are guesses."""

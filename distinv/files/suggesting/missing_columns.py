@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from distinv._util.messages import Message, join_messages, term
 from distinv.files.questions import answer
@@ -42,39 +42,20 @@ def _are_numbers(cells: Sequence[str]) -> bool:
 # --- the columns on offer ---------------------------------------------------------------------
 
 
-class _Objections(NamedTuple):
-    """The reasons to offer a column later than others, the strongest first."""
-
-    lacks_hint: bool
-    is_money: bool
-    has_another_role: bool
-    seems_unrelated: bool
-    position: int
-
-
 def choices(role: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[Answer]:
     """Return an answer for each column whose first `rows` suit the role, the likeliest first."""
     spare: list[int] = []
     for optional_role in ("name", "barcode", "note"):  # The import can do without these.
         spare += columns.cells.get(optional_role, ())
-    ranking = []
+    ranks = {}
     for position in (*columns.unused, *spare):
-        heading = columns.headings[position]
         cells = [cell for cell in _cells(rows, position) if not DATE.match(cell)]
-        if _suits(role, heading, cells):
-            objections = _Objections(
-                lacks_hint=not _hints_at(role, heading),
-                is_money=topic_of(heading) == "money",
-                has_another_role=position in spare,
-                seems_unrelated=_seems_unrelated(role, heading, cells),
-                position=position,
-            )
-            ranking.append(objections)
+        if _suits(role, columns.headings[position], cells):
+            ranks[columns.label(position)] = _rank(role, columns.headings[position], cells)
     # A column that has the role now is empty, and must give it up.
     released = {columns.label(position): "" for position in columns.cells.get(role, ())}
     answers = []
-    for objections in sorted(ranking):
-        label = columns.label(objections.position)
+    for label in sorted(ranks, key=lambda label: ranks[label]):
         text = Message("use {label!r:.60}", label=label)
         answers.append(answer(text, columns=released | {label: role}))
     return answers
@@ -87,39 +68,25 @@ def _suits(role: str, heading: str, cells: Sequence[str]) -> bool:
     """
     if role in _AMOUNTS:
         return any(map(is_number, cells))
-    if _are_numbers(cells) and _names_measure(heading, role):
+    if _are_numbers(cells) and topic_of(heading) in ("money", "quantity", "count"):
         return False
     if role == "sku":  # Values such as "yes" and "out" identify no item.
         return any(flag_of(cell) is None and direction_of(cell) is None for cell in cells)
     return bool(cells)
 
 
-def _names_measure(heading: str, role: str) -> bool:
-    """Return whether numbers under this heading are prices or quantities, and not codes."""
-    topic = topic_of(heading)
-    if topic in ("money", "quantity", "count"):
-        return True
-    if not topic and _hints_at(role, heading):  # `Stock item` holds codes.
-        return False
-    return places.mentions_stock(heading)
-
-
-def _hints_at(role: str, heading: str) -> bool:
-    """Return whether a heading sounds like the role, so that its column is offered first."""
-    if role in _AMOUNTS:
-        return topic_of(heading) in ("count", "quantity")
-    if words_for("heading_part_unrelated").occurs_in(heading):
-        return False
-    return matches(role, heading) or _HINTS[role].occurs_in(heading_of(heading))
-
-
-def _seems_unrelated(role: str, heading: str, cells: Sequence[str]) -> bool:
-    """Return whether a column has another known meaning, so that unknown ones are offered first."""
+def _rank(role: str, heading: str, cells: Sequence[str]) -> int:
+    """Put a heading that sounds like the role first, and one with another known meaning last."""
     topic = topic_of(heading)
     if role in _AMOUNTS:
-        return topic != ""
-    has_names = any(" " in cell.strip() for cell in cells)  # Codes have no spaces.
-    return has_names or topic not in ("", "other", "kind")
+        has_hint = topic in ("count", "quantity")
+    elif all(" " in cell.strip() for cell in cells):
+        return 2  # These are names, since codes have no spaces.
+    else:
+        has_hint = matches(role, heading) or _HINTS[role].occurs_in(heading_of(heading))
+    if has_hint and not words_for("heading_part_unrelated").occurs_in(heading):
+        return 0
+    return 2 if topic else 1
 
 
 # --- the questions ----------------------------------------------------------------------------

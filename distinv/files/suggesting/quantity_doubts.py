@@ -14,8 +14,8 @@ from distinv.files.suggesting.headings import CHANGES, GROUPS, matches
 from distinv.files.suggesting.places import mentions_stock
 from distinv.files.suggesting.statuses import meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import Subject, mentions, subject_of, topic_of, words_in
-from distinv.files.words import PACKS, PIECES, heading_of, words_for
+from distinv.files.suggesting.topics import Subject, mentions, subject_of, topic_of
+from distinv.files.words import PACKS, PIECES, heading_of, words_for, words_in
 from distinv.model import Answer, Question
 
 _STOCK_RANKS: dict[Subject, int] = {

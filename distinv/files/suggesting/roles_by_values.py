@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Any
 
 from distinv.files.orders.days import FIXED_DATE
 from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.columns import Columns
+from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.missing_columns import DATE
@@ -24,14 +25,22 @@ _QUANTITY = re.compile(r"(?P<whole>[+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)
 """Matches `3`, `2.5` or `4 pcs`, but not a number as long as a timestamp."""
 
 
-def find_direction(table: Table) -> None:
-    """Read a column such as `Type` as the direction if all its words are known, for both ways.
+def roles_by_values(table: Table, columns: Columns) -> dict[str, int]:
+    """Return the position of an adjustment's direction or a sale's date, if it is unused so far."""
+    if table.kind == "adjust" and not table.is_listed:
+        return _find_direction(table, columns)
+    if table.kind == "orders":
+        return find_date(columns, [row.cells for row in islice(table.cell_rows(), HEADING_ROWS)])
+    return {}
+
+
+def _find_direction(table: Table, columns: Columns) -> dict[str, int]:
+    """Take a column such as `Type` as the direction if all its words are known, for both ways.
 
     Both ways must occur, because a `Type` that only says "Sale" may merely describe the goods.
     """
-    columns = table.columns
     if "direction" in columns.cells or "subtract" in columns.cells:
-        return
+        return {}
     found = []
     for position in columns.unused:
         if topic_of(table.headings[position]) != "kind":
@@ -39,25 +48,24 @@ def find_direction(table: Table) -> None:
         directions = {direction_of(cell) for cell in table.column(position) if cell != ""}
         if directions == {"in", "out"}:
             found.append(position)
-    if len(found) == 1:  # The user must choose between several.
-        columns.assign("direction", found[0])
+    return {"direction": found[0]} if len(found) == 1 else {}  # The user chooses between several.
 
 
-def date_position(columns: Columns, first_rows: Sequence[Sequence[Any]]) -> int | None:
+def find_date(columns: Columns, first_rows: Sequence[Sequence[Any]]) -> dict[str, int]:
     """Return the first unused column with the day of each sale, if the file needs one.
 
     Receipt numbers may restart every day, so the day tells two sales with one number apart.
     """
     if columns.system or "date" in columns.cells or "occurred_at" in columns.cells:
-        return None
+        return {}
     is_order = scope_of(columns.heading_for("reference")) == "order"
     for position, name in columns.rest.items():
         if is_order and not FIXED_DATE.fullmatch(name):  # An order has many other dates.
             continue
         cells = [row[position] if position < len(row) else "" for row in first_rows]
         if are_days(columns.headings[position], cells):
-            return position
-    return None
+            return {"date": position}
+    return {}
 
 
 def are_days(heading: str, cells: Sequence[Any]) -> bool:
@@ -75,16 +83,20 @@ def are_scans(table: Table) -> bool:
     """Return whether each line is one unit: it has a SKU and scanner metadata, but no quantity."""
     if set(table.columns.cells) != {"sku"}:
         return False
-    for position, name in table.columns.rest.items():
-        if not table.headings[position] and not any(cell != "" for cell in table.column(position)):
-            continue  # Some scanners end each line with a separator.
-        if words_for("heading_scan_source").matches(name):
-            continue
-        if not words_for("heading_scan_detail").matches(name):
-            return False
-        if _has_quantities(table.column(position)):
-            return False
-    return True
+    return all(is_scan_detail(table, position) for position in table.columns.unused)
+
+
+def is_scan_detail(table: Table, position: int) -> bool:
+    """Return whether a column is one that scanners add, and holds no quantities."""
+    heading = table.headings[position]
+    if not heading and all(cell == "" for cell in table.column(position)):
+        return True  # Some scanners end each line with a separator.
+    name = heading_of(heading)
+    if words_for("heading_scan_source").matches(name):
+        return True
+    if not words_for("heading_scan_detail").matches(name):
+        return False
+    return not _has_quantities(table.column(position))
 
 
 def _has_quantities(cells: Iterable[Any]) -> bool:

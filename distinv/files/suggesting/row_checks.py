@@ -7,8 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from attrs import frozen
-
 from distinv._util.messages import Message, join_messages, term
 from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, ignore
@@ -122,14 +120,6 @@ def _translatable(reason: str) -> Message:
     return reason if isinstance(reason, Message) else term(reason)
 
 
-@frozen
-class _SectionTitle:
-    """A line with only the name of a location, as in a report that is grouped by branch."""
-
-    line: int
-    location: str
-
-
 class DefaultLocationCheck:
     """Warns or asks if every line goes to the default location, but another may be meant."""
 
@@ -137,7 +127,8 @@ class DefaultLocationCheck:
         self._table = table
         self._amount = table.wanted.amount
         self._has_locations = False
-        self._section: _SectionTitle | None = None
+        self._section: Question | None = None
+        """The question about a line with only a location, as in a report grouped by branch."""
 
     def add(self, row: Row, parts: Sequence[dict[str, Any]], cells: Sequence[Any]) -> None:
         """Look for the first section title, for as long as no row has a location of its own."""
@@ -147,7 +138,7 @@ class DefaultLocationCheck:
             return
         may_be_title = self._amount not in row.values and not self._table.is_json
         if may_be_title and (location := section_place(cells, self._table.locations)):
-            self._section = _SectionTitle(row.line, location)
+            self._section = self._ask_about(row.line, location)
 
     def check(self) -> None:
         """Raise AnswerNeeded for a section title. Add a note if unread text may name a location."""
@@ -157,7 +148,9 @@ class DefaultLocationCheck:
         if self._has_locations:
             return
         if self._section is not None:
-            raise asking(self._ask_about(self._section))
+            if table.has_handwritten_layout and self._section.subject not in table.locations:
+                return  # The layout's author may call the default location otherwise.
+            raise asking(self._section)
         has_title = table.above or not _DEFAULT_SHEET.fullmatch(table.layout.sheet or "")
         if has_title or any(topic_of(heading) != "money" for heading in table.unused):
             note = Message(
@@ -166,15 +159,15 @@ class DefaultLocationCheck:
             )
             table.notes.append(note)
 
-    def _ask_about(self, section: _SectionTitle) -> Question:
+    def _ask_about(self, line: int, location: str) -> Question:
         """Ask for a location column, since no option books each section at its own location."""
         table = self._table
         text = Message(
             "line {line} names the location {location!r:.60}, perhaps for the lines below it; add "
             "a column with the location of each line",
-            line=section.line,
-            location=section.location,
+            line=line,
+            location=location,
         )
         if table.is_listed or not table.heading_for(self._amount):  # The answer needs a heading.
-            return Question("location", section.location, text)
-        return Question("location", section.location, text, (book_at(MAIN, table),))
+            return Question("location", location, text)
+        return Question("location", location, text, (book_at(MAIN, table),))

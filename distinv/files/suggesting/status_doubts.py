@@ -12,8 +12,8 @@ from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import REVERSALS, mentions, subject_of, words_in
-from distinv.files.words import STOCKLESS, flag_of, heading_of, words_for
+from distinv.files.suggesting.topics import REVERSALS, mentions, subject_of
+from distinv.files.words import STOCKLESS, flag_of, heading_of, words_for, words_in
 from distinv.model import Question
 
 _UNDONE = ("cancelled", "returned", "refunded")

@@ -1,19 +1,20 @@
-"""Find a location that a file names only in its sheet's name or in a title above the headings."""
+"""Compare the location at which a whole file is booked with those in its titles or sheet name."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from attrs import evolve, frozen
 
 from distinv._util.messages import Message
-from distinv.files.questions import answer
+from distinv.files.questions import answer, asking
+from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
 from distinv.files.suggesting.topics import PLACES
-from distinv.files.words import HEADING_CHARS, heading_of
+from distinv.files.words import HEADING_CHARS, heading_of, words_for, words_in
 from distinv.model import MAIN, Answer, Question
 
 
@@ -24,23 +25,118 @@ class Mention:
     where: str
     """The place in the file, such as "line 1"."""
     names: Sequence[str]
+    """The longest first, because a title with `North East` also mentions `North`."""
     is_explicit: bool
     """Whether the text says where the stock is, as `Store: south` does, unlike `From south`."""
+    is_recognized: bool
+    """False for a sheet such as `Tool Shop`, which only sounds like a new location."""
 
-    @property
-    def likeliest_first(self) -> list[str]:
-        """The names by length, because a title with `North East` also mentions `North`."""
-        return sorted(self.names, key=len, reverse=True)
-
-    def question(self, table: Table) -> Question:
-        """Ask whether the lines belong to one of these locations or to the default one."""
+    def question(self, booked: str, table: Table) -> Question:
+        """Ask whether the lines belong to one of these locations or to the `booked` one."""
         text = Message(
-            "{where} mentions the location {name!r}, but no column holds locations",
+            "{where} mentions the location {name!r}, but the import books every line at {booked!r}",
             where=self.where,
             name=self.names[0],
+            booked=booked,
         )
-        answers = [book_at(name, table) for name in (*self.likeliest_first, MAIN)]
-        return Question("location", self.names[0], text, tuple(answers))
+        return _question(text, [*self.names, booked], table)
+
+
+def check_location(table: Table, sheet: str, earlier: str = "") -> None:
+    """Raise AnswerNeeded if a title or the sheet's name contradicts the layout.
+
+    `earlier` is the location that was guessed from the title or sheet of an earlier file, or "".
+    """
+    booked = single_location(table)
+    if booked is None or (sheet and folded(sheet) == folded(table.location) == folded(booked)):
+        return  # The lines or the sheet say where they belong.
+    if _is_answered_now(table):
+        accept_mentions(table, sheet)
+        return
+    mentions = list(find_mentions(table, sheet, with_main=True))
+    if earlier and not table.columns.by_location:
+        _confirm_earlier(table, earlier, mentions)
+        booked = earlier
+    for mention in _without_outweighed(mentions, booked):
+        name = mention.names[0]
+        if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
+            continue
+        question = mention.question(booked, table)
+        contradicts = _contradicts(mention, booked, table)
+        if contradicts and (mention.is_recognized or _follows_titles(table)):
+            raise asking(question)
+        if contradicts and question.answers:
+            table.title_doubts.append(question)
+        else:
+            table.notes.append(question.text)
+
+
+def _without_outweighed(mentions: list[Mention], booked: str) -> list[Mention]:
+    """Drop titles such as `South Coast Ltd` if one such as `Store: north` confirms the layout."""
+    explicit = [mention for mention in mentions if mention.is_explicit]
+    if any(booked in mention.names for mention in explicit):
+        return explicit
+    return mentions
+
+
+def _is_answered_now(table: Table) -> bool:
+    """Return whether this import has an option like `on_hand@north`, which outranks any title."""
+    given = table.options.columns
+    return isinstance(given, Mapping) and any("@" in role for role in given.values() if role)
+
+
+def _confirm_earlier(table: Table, earlier: str, mentions: list[Mention]) -> None:
+    """Use the location of an earlier file if this file names it too. Raises AnswerNeeded if not.
+
+    Nobody chose that location, and another branch may send a file with the same headings.
+    """
+    if any(earlier in mention.names for mention in mentions):
+        table.layout = evolve(table.layout, location=earlier)
+        return
+    if mentions:
+        raise asking(mentions[0].question(earlier, table))
+    text = Message(
+        "an earlier file named the location {location!r} in its title or sheet, but this file "
+        "does not",
+        location=earlier,
+    )
+    raise asking(_question(text, [earlier, MAIN], table))
+
+
+def _contradicts(mention: Mention, booked: str, table: Table) -> bool:
+    """Return whether the mention of another location needs an answer, or only earns a note.
+
+    A title such as `Delivery from south` need not say where the goods are, so it does not outweigh
+    a location that a person chose, or may have chosen.
+    """
+    layout = table.layout
+    entry = f"columns.{quantity_label(table)}"
+    knows_answers = layout.is_guess(entry) or layout.is_decision(entry)
+    is_default = not table.location and not table.columns.by_location
+    if is_default and (knows_answers or table.given_layout is None):
+        return True  # Nobody has chosen a location.
+    may_locate = mention.is_explicit or table.kind == "set"
+    if _follows_titles(table) or (layout.titles and may_locate):
+        return True  # These files name their location, and now it is another.
+    if not knows_answers and booked == MAIN and not is_default:
+        return False  # `on_hand@main` has no other use than to answer this question.
+    if mention.names[0] not in table.locations or booked in mention.names:
+        return False
+    return may_locate
+
+
+def _follows_titles(table: Table) -> bool:
+    """Return whether an earlier file was booked where its title said, so that titles matter."""
+    return any(name == chosen for name, chosen in table.layout.titles.items())
+
+
+def _question(text: str, locations: list[str], table: Table) -> Question:
+    """Offer these locations. An answer needs a quantity column, which a file of scans lacks."""
+    if not quantity_label(table):
+        text = Message("{cause}; set the location in the layout", cause=text)
+        return Question("location", locations[0], text)
+    answers = [book_at(location, table) for location in dict.fromkeys(locations)]
+    return Question("location", locations[0], text, tuple(answers))
 
 
 def book_at(location: str, table: Table) -> Answer:
@@ -83,7 +179,7 @@ def accept_mentions(table: Table, sheet: str) -> None:
         return
     titles = dict(table.layout.titles)
     for mention in find_mentions(table, sheet, with_main=booked != MAIN):
-        titles[mention.likeliest_first[0]] = booked
+        titles[mention.names[0]] = booked
     table.layout = evolve(table.layout, titles=titles)
 
 
@@ -105,7 +201,25 @@ def find_mentions(table: Table, sheet: str, *, with_main: bool = False) -> Itera
         if with_main and not names and text != sheet and _states_location(text, MAIN):
             names = [MAIN]
         if names:
-            yield Mention(where, names, is_explicit=_states_location(text, max(names, key=len)))
+            names.sort(key=len, reverse=True)
+            is_recognized = text != sheet or _is_branch(names[0], table)
+            yield Mention(where, names, _states_location(text, names[0]), is_recognized)
+
+
+def _is_branch(name: str, table: Table) -> bool:
+    """Return whether a sheet names an existing location, or is like `Store 2` or `Branch Leeds`."""
+    if name in table.locations:
+        return True
+    may_be_supplier = table.wanted.subject == "changes"
+    if may_be_supplier and any(title not in table.locations for title in table.layout.titles):
+        return False  # A person has answered that such a name is no location.
+    words = words_in(name)
+    if any(PLACES.intersection(words, words_in(location)) for location in table.locations):
+        return True  # Beside an existing `Leeds Shop`, a `York Shop` is a new branch.
+    if may_be_supplier and PLACES.isdisjoint(words[:1]):
+        return False
+    is_numbered = PLACES.issuperset([word for word in words if len(word) > 1])  # Or `Depot B`.
+    return is_numbered or words_for("place_branch").occurs_in(name)
 
 
 def _states_location(text: str, name: str) -> bool:

@@ -11,7 +11,7 @@ from functools import cache, lru_cache
 from typing import Literal, TypeAlias
 
 from distinv.files.suggesting.headings import LOTS, matches
-from distinv.files.words import HEADING_CHARS, PACKS, heading_of, words_for
+from distinv.files.words import PACKS, heading_of, words_for, words_in
 
 Subject: TypeAlias = Literal[
     "place", "whereabouts", "town", "sku", "tracking",
@@ -69,8 +69,6 @@ _TOPICS: tuple[tuple[Topic, tuple[str, ...]], ...] = (
 """The words that hint at each topic, in the order of precedence."""
 
 PLACES = words_for("topic_place").keys
-_WORD = re.compile(r"[^\W\d_]+")
-_CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 @lru_cache(2_048)
@@ -131,12 +129,6 @@ def topic_of(heading: str) -> Topic:
 def mentions(text: str, *meanings: str) -> bool:
     """Return whether a text has a word with one of these meanings."""
     return any(words_for(meaning).occurs_in(text) for meaning in meanings)
-
-
-def words_in(heading: str) -> list[str]:
-    """Return the normalized words of a heading, also of one like `packSize`, without numbers."""
-    spaced = _CAMEL.sub(" ", heading[:HEADING_CHARS])
-    return [heading_of(word) for word in _WORD.findall(spaced)]
 
 
 def names_price(heading: str) -> bool:

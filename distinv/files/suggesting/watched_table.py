@@ -26,7 +26,7 @@ class WatchedTable(Table):
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
-        self.doubts = []
+        self.doubts = list(self.title_doubts)
         self._evidence = Evidence(self)
         self._subheadings = Subheadings(self)
         self._usable_rows = UsableRowCheck(self, self._lack_of)

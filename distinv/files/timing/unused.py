@@ -33,14 +33,14 @@ from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.topics import topic_of, words_in
+from distinv.files.suggesting.topics import topic_of
 from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST, answers_for
 from distinv.files.timing.columns import TimeColumn, time_columns, time_in_title
 from distinv.files.timing.dating import choices_for, chosen_column
 from distinv.files.timing.lines import DAY_US, RECENT_US, Doubt, LineTimes, WrittenTimes
 from distinv.files.timing.movements import MovementCheck
 from distinv.files.timing.sheets import SheetCheck
-from distinv.files.words import words_for
+from distinv.files.words import words_for, words_in
 from distinv.layout import IGNORE
 from distinv.model import Question, datetime_of
 
