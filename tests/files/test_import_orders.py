@@ -351,6 +351,14 @@ def test_interrupted_import_books_everything_once(shop: Shop, moment: int, crash
     assert (shop.load(STATUS, rows).errors, shop.sold()) == ((), [0, 2, 11])
 
 
+def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: Shop) -> None:
+    headings = f"{PLAIN},occurred_at"
+    rows = "1,A,2,2020-03-01T11:00Z 1,B,1,2020-03-01T10:00Z"
+    assert counts(shop.load(headings, rows)) == (2, 0, 0)
+    assert counts(shop.load(headings, rows)) == (0, 2, 0)
+    assert shop.load(headings, rows.replace("03-01", "03-02")).questions
+
+
 def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: Shop) -> None:
     rest = shop.folder / "rest.csv"
     shop.load("Order,SKU,Qty,Status", "1,,,zzz 1,A,2,", on_error="skip", refused_to=rest)

@@ -307,7 +307,10 @@ def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
     """
     if not booked or not order.occurred_us:
         return False
-    return all(movement.occurred_us not in (None, order.occurred_us) for movement in booked)
+    times_us = {movement.occurred_us for movement in booked}
+    # The order has the time of its earliest line, which need not be the first.
+    other_times_us = {line.occurred_us for movement in booked for line in movement.other_times}
+    return None not in times_us and order.occurred_us not in times_us | other_times_us
 
 
 def contradiction(comparison: Comparison) -> Question | None:
