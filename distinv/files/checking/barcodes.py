@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
 from distinv._util.messages import Message
@@ -108,12 +109,15 @@ class CodeLookup:
     def __init__(self, codes: Sequence[str]) -> None:
         """`codes` are the file's codes that are not the SKU of any item."""
         self._codes = codes
-        self._owners: dict[str, list[str]] = {
-            spelling: [] for code in codes for spelling in spellings(code)
-        }
+        self._owners: dict[str, list[str]] = {}
         """The SKUs of the items that have each spelling of the codes as a barcode."""
         self._has_barcodes = False
         self._has_gtin_skus = False
+
+    @cached_property
+    def _spellings(self) -> set[str]:
+        """All spellings of the codes. A catalog without barcodes never needs them."""
+        return {spelling for code in self._codes for spelling in spellings(code)}
 
     def note(self, items: Iterable[ItemRow]) -> None:
         """Search a part of the catalog for the codes, and learn how the shop uses barcodes."""
@@ -121,8 +125,8 @@ class CodeLookup:
             self._has_barcodes |= bool(item.barcodes)
             self._has_gtin_skus |= bool(_GTIN.fullmatch(item.sku))
             for code in codes_of(item.sku, item.attributes, item.barcodes):
-                if code in self._owners:
-                    self._owners[code].append(item.sku)
+                if code in self._spellings:
+                    self._owners.setdefault(code, []).append(item.sku)
 
     def _find(self, code: str) -> list[str]:
         """Return the SKUs for the most exact spelling of a code that any item has.
@@ -140,11 +144,11 @@ class CodeLookup:
         If the import `creates` items, an unknown code counts as a barcode only if it is unlikely
         to be a new SKU.
         """
-        uses_barcodes = self._has_barcodes or any(self._owners.values())
+        uses_barcodes = self._has_barcodes or bool(self._owners)
         gtin_may_be_new_sku = creates and (self._has_gtin_skus or not uses_barcodes)
         owners = {}
         for code in self._codes:
-            if skus := self._find(code):
+            if self._owners and (skus := self._find(code)):
                 owners[code] = skus
             elif not gtin_may_be_new_sku and _GTIN.fullmatch(code):
                 owners[code] = []  # This is a barcode that no item has.

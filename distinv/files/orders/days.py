@@ -26,13 +26,13 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
     """
     if not date:
         return ""
-    return _day_with_statuses(str(date)[:40], str(list(statuses.values()))[:80])
+    day = _TIME.sub("", str(date)[:40]).strip()
+    return _day_with_statuses(day, str(list(statuses.values()))[:80])
 
 
 @lru_cache(256)
-def _day_with_statuses(date: str, statuses: str) -> str:
-    """Do the work of `day_of`. It is cached, because each line of an order repeats the date."""
-    day = _TIME.sub("", date).strip()
+def _day_with_statuses(day: str, statuses: str) -> str:
+    """Do the work of `day_of`. It is cached, because many orders have the same day."""
     if not re.search(r"\w", day) or not day.isprintable():
         return ""
     words = " ".join(_WORD.findall(statuses.lower()))
