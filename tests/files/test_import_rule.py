@@ -177,7 +177,7 @@ def test_doubt_is_reported_until_it_is_answered(run, kind, text):
 
 
 def test_doubt_gives_an_example_and_spares_prices_and_ids(run):
-    text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / 2,JUG,9,40063814,80,3,2"
+    text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / ,Jugs,,,,, / 2,JUG,9,40063814,80,3,2"
     (doubt,) = run("receive", text)[0].doubts
     assert doubt.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
 
@@ -199,9 +199,11 @@ def test_text_with_nothing_to_book_below_it_stops_nothing(run):
 
 def test_text_among_skipped_lines_is_asked_about(run):
     text = "SKU,Qty / To follow, / CUP,7 / Second van, / JUG,3"
-    statuses = {"To follow": "skip"}
+    statuses = {"To follow (subheading)": "skip"}
     assert question_of(run, "receive", text, statuses=statuses).subject == "Second van"
-    assert run("receive", text, statuses=statuses | {"Second van": "in"})[1] == {"JUG": 53}
+    assert run("receive", text, statuses=statuses | {"Second van (subheading)": "in"})[1] == {
+        "JUG": 53
+    }
 
 
 @pytest.mark.parametrize("kind", ["set", "count", "receive", "adjust", "orders"])
@@ -209,10 +211,16 @@ def test_text_among_skipped_lines_is_asked_about(run):
 def test_unknown_text_between_the_rows_is_reported(run, kind, position):
     rows = table("Order,SKU,Name,Qty / 1,CUP,Cup,7 / ,,, / 2,JUG,Jug,3")
     _, stock = run(kind, rows)
-    rows[2][position] = "Toinen auto"
+    rows[2][position] = "Keittiö"
     report, stock_with_text = run(kind, rows)
     assert stock_with_text == stock
     (doubt,) = report.doubts
     skip, book = doubt.answers
     assert run(kind, rows, **book.options)[0].doubts == ()
     assert run(kind, rows, **skip.options)[1] == {"CUP": stock["CUP"]}
+
+
+def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
+    text = "SKU,Qty,Direction / CUP,1,Purchase / Sale,, / JUG,5,Sale"
+    (doubt,) = run("adjust", text)[0].doubts
+    assert run("adjust", text, **doubt.answers[-1].options)[1] == {"CUP": 51, "JUG": 45}

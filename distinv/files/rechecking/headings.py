@@ -18,7 +18,7 @@ from distinv.files.rechecking.unknown_origins import guess_would_read
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches
-from distinv.files.suggesting.topics import mentions, names_lot, names_price, subject_of
+from distinv.files.suggesting.topics import mentions, names_price, subject_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
 from distinv.model import Question
@@ -144,7 +144,7 @@ def may_add(label: str, table: Table) -> bool:
     if system_of(table.headings) and guess_would_read(label, table):
         return False
     roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES)
-    if names_lot(label) or heading_of(label) in map(heading_of, roles):
+    if heading_of(label) in map(heading_of, roles):
         return False
     if any(matches(role, label) for role in roles if role in GROUPS):
         return False

@@ -68,7 +68,8 @@ class Evidence:
         """Add a row: all of its `cells`, and the `values` that the import reads from them."""
         if not reader.columns.unused and not self._needs_every_row:
             return
-        if not _has_effect(values):
+        is_subheading = len(values) == 1 and sum(cell != "" for cell in cells) == 1
+        if is_subheading or not _has_effect(values):
             return
         self._file.rows += 1
         if reader not in self._chunks:

@@ -16,6 +16,8 @@ from distinv.model import Question
 _TEXTS_MAX = 20
 """Number of different texts that are reported, and of those that are asked about."""
 _TEXT_CHARS = 100
+_SUFFIX = " (subheading)"
+"""This keeps an answer about the text `Cancelled` from redefining the status `Cancelled`."""
 _SKIPPED = Message("below a text whose lines are skipped")
 _ONLY_TEXT = Message("with only a text")
 
@@ -43,7 +45,7 @@ class Subheadings:
         is_complete = self._amount in row.values and "sku" in row.values
         if not is_complete and (text := self._text_in(row, cells)):
             self._note(text, row.line)
-            is_order_line = self._table.kind == "orders" and " " in str(row.values.get("sku"))
+            is_order_line = self._table.kind == "orders" and "sku" in row.values
             if self._amount in row.values or is_order_line:  # It would be rejected otherwise.
                 return Row(row.line, {}, skip=_ONLY_TEXT)
         elif self._is_skipping:
@@ -89,7 +91,7 @@ class Subheadings:
 
     def _note(self, text: str, line: int) -> None:
         """Follow the answer about a text, or keep the text to ask about it."""
-        meaning = self._answers.get(text.casefold())
+        meaning = self._answers.get(text.casefold() + _SUFFIX)
         if meaning is None:
             # Among skipped lines, an unknown text may end their section or merely divide it.
             must_ask = self._is_skipping or self._excludes_lines(text)
@@ -110,7 +112,7 @@ class Subheadings:
                 line=line,
                 text=text,
             )
-            skip = answer(Message("skip them"), statuses={text: "skip"})
-            book = answer(Message("import these lines"), statuses={text: booked})
+            skip = answer(Message("skip them"), statuses={text + _SUFFIX: "skip"})
+            book = answer(Message("import these lines"), statuses={text + _SUFFIX: booked})
             questions.append(Question("line", text, cause, (skip, book)))
         return questions
