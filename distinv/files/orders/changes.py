@@ -26,7 +26,7 @@ from distinv.files.orders.verdicts import status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.words import heading_of, scope_of
+from distinv.files.words import heading_of, scope_of, words_for
 from distinv.model import MAIN, Question
 
 _LEAVE = answer(Message("leave such orders as they are"), changed_orders="skip")
@@ -193,7 +193,8 @@ class ChangeCheck:
         date_heading = heading_of(self.table.heading_for("date"))
         is_order_date = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(date_heading))
         # These dates stay the same when the status changes.
-        is_fixed = is_order_date or "receipt" in heading_of(self.table.heading_for("reference"))
+        is_receipt = words_for("fixed_receipt").occurs_in(self.table.heading_for("reference"))
+        is_fixed = is_order_date or is_receipt
         if order.rows.keys() == {"return"}:
             rows = order.of("return")
             earlier = booked.returned_by

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
+from distinv.files.words import words_for
 from distinv.layout import Meaning
 from distinv.model import Question
 
@@ -144,7 +145,7 @@ def doubt_about(status: Status) -> Question:
             name=name,
         )
         labels = {"cancel": Message("ignore such returns"), "return": restock}
-    elif status.meaning == "refunded" and name.casefold().startswith(("partial", "teil")):
+    elif status.meaning == "refunded" and words_for("mark_partial").occurs_in(name):
         text = Message(
             "the status {name!r} does not say which goods came back, if any; a column with the "
             "returned quantity would",
