@@ -177,7 +177,8 @@ def test_doubt_is_reported_until_it_is_answered(run, kind, text):
 
 
 def test_doubt_gives_an_example_and_spares_prices_and_ids(run):
-    text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / ,Jugs,,,,, / 2,JUG,9,40063814,80,3,2"
+    text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / 2,JUG,9,40063814,80,3,2"
+    text += " / ,Thank you,,,,,"
     (doubt,) = run("receive", text)[0].doubts
     assert doubt.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
 
