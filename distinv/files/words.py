@@ -61,12 +61,16 @@ class Words:
         """Return whether the text has one of the words, whatever else it has."""
         return bool(self._pattern.search(_plain_words(text[:HEADING_CHARS])))
 
+    def others_in(self, text: str) -> list[str]:
+        """Return the words of a text that are not among these."""
+        return words_in(self._pattern.sub(" ", _plain_words(text[:HEADING_CHARS])))
+
     @cached_property
     def _pattern(self) -> re.Pattern[str]:
         alternatives = []
         for spelling in self.spellings:
             start = "" if spelling.startswith("*") else r"\b"
-            end = "" if spelling.endswith("*") else r"(?![^\W\d])"
+            end = r"\w*" if spelling.endswith("*") else r"(?![^\W\d])"
             if words := _plain_words(spelling):
                 alternatives.append(start + words.replace(" ", " ?") + end)
         return re.compile("|".join(alternatives))

@@ -284,6 +284,13 @@ def test_old_layout_only_notes_a_column_that_seems_ignored_on_purpose(
     assert repr(heading) in " ".join(job.run(text, kind).notes)
 
 
+def test_old_layout_asks_about_a_heading_that_its_release_did_not_read(job: Job) -> None:
+    roles = {"Order": "reference", "SKU": "sku", "Qty": "quantity", "Cantidad devuelta": "ignore"}
+    job.layout = Layout(kind="orders", format="csv", columns=roles)
+    with pytest.raises(AnswerNeeded, match="devuelta"):
+        job.run(f"{','.join(roles)}\n1,CUP,5,2", "orders")
+
+
 def test_day_of_orders_without_a_sku_is_asked_about_once(job: Job) -> None:
     job.run("Order,Code,Qty\n1,CUP,1", "orders")
     custom = "Order,Code,Qty\n2,,1"

@@ -118,6 +118,8 @@ def test_each_word_is_recognized_unless_an_unknown_one_stands_beside_it(subject)
 
 
 CONTRADICTIONS = [
+    ("receive", "SKU,Qty,Supplied / CUP,7,6 pcs", {"CUP": 56}),
+    ("receive", "SKU,Inhalt,Kisten,Stück / CUP,6,1,2 / JUG,6,0,4", {"CUP": 58, "JUG": 54}),
     ("receive", "SKU,Qty,Dispatched / CUP,7,7 / JUG,3,2", {"CUP": 57, "JUG": 52}),
     ("receive", "SKU,Aantal,Geleverd / CUP,7,7 / JUG,3,", {"CUP": 57}),
     ("receive", "SKU,Geliefert,Erhaltene Menge / CUP,7,6", {"CUP": 56}),
@@ -156,13 +158,10 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
     [
         ("receive", "SKU,Qty,Qty 2 / CUP,7,6"),
         ("receive", "SKU,Qty,Previously delivered / CUP,7,6"),
-        ("receive", "SKU,Received,Shipped / CUP,7,8"),
-        ("receive", "SKU,Qty,Cartons / CUP,1,3"),
         ("set", "SKU,Stock,Laskettu / CUP,7,6"),
         ("set", "SKU,Stock,Last count / CUP,7,6"),
         ("set", "SKU,Stock,X / CUP,7,Harbour"),
         ("adjust", "SKU,Qty,X / CUP,7,Abgang"),
-        ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6"),
     ],
 )
 def test_doubt_is_reported_until_it_is_answered(run, kind, text):
@@ -199,10 +198,10 @@ def test_text_with_nothing_to_book_below_it_stops_nothing(run):
 
 
 def test_text_among_skipped_lines_is_asked_about(run):
-    text = "SKU,Qty / To follow, / CUP,7 / Second van, / JUG,3"
+    text = "SKU,Qty / To follow, / CUP,7 / DELIVERED, / JUG,3"
     statuses = {"To follow (subheading)": "skip"}
-    assert question_of(run, "receive", text, statuses=statuses).subject == "Second van"
-    assert run("receive", text, statuses=statuses | {"Second van (subheading)": "in"})[1] == {
+    assert question_of(run, "receive", text, statuses=statuses).subject == "DELIVERED"
+    assert run("receive", text, statuses=statuses | {"DELIVERED (subheading)": "in"})[1] == {
         "JUG": 53
     }
 
@@ -225,3 +224,37 @@ def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
     text = "SKU,Qty,Direction / CUP,1,Purchase / Sale,, / JUG,5,Sale"
     (doubt,) = run("adjust", text)[0].doubts
     assert run("adjust", text, **doubt.answers[-1].options)[1] == {"CUP": 51, "JUG": 45}
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("receive", "SKU,Received,Shipped / CUP,7,8"),
+        ("receive", "SKU,Qty,Cartons / CUP,1,3"),
+        ("count", "SKU,Counted,Recount / CUP,7,0 / JUG,3,1"),
+        ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6"),
+    ],
+)
+def test_recognized_column_gets_no_doubt_whose_confirmation_would_end_its_checks(run, kind, text):
+    report, _ = run(kind, text)
+    assert report.doubts == ()
+    assert f"{table(text)[0][-1]!r} differs" in " ".join(report.notes)
+
+
+@pytest.mark.parametrize("remark", ["No back orders,", "Invoice to follow,", "Note:,fragile"])
+def test_remark_with_an_unknown_word_is_only_a_doubt(run, remark):
+    report, stock = run("receive", f"SKU,Name,Qty / CUP,Cup,7 / {remark}, / JUG,Jug,3")
+    assert (len(report.doubts), stock) == (1, {"CUP": 57, "JUG": 53})
+
+
+def test_packs_far_down_in_a_file_are_found(run):
+    text = "SKU,Case size,Cases,Units" + " / CUP,12,0,1" * 1_200 + " / JUG,12,5,2"
+    assert question_of(run, "count", text).subject == "Cases"
+
+
+def test_loose_units_are_not_multiplied_when_the_packs_are_missing(run):
+    columns = {"Size": "pack_size", "Cases": "packs"}
+    layout = run("set", "SKU,Size,Cases,Units / CUP,6,2,1", columns=columns)[0].layout
+    text = "SKU,Size,Units / CUP,6,5"
+    (answer,) = question_of(run, "set", text, layout=layout).answers
+    assert run("set", text, layout=layout, **answer.options)[1] == {"CUP": 5}

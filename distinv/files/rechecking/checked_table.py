@@ -12,11 +12,11 @@ from attrs import define, evolve, field
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import Columns, ignore
+from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import EMPTY, SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX
-from distinv.files.rechecking.headings import DESCRIPTIVE_ROLES, add_column, may_add
+from distinv.files.rechecking.headings import DESCRIPTIVE_ROLES, add_column, do_without, may_add
 from distinv.files.rechecking.ignored_columns import doubting_reader, undecided, weigh
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
@@ -159,7 +159,7 @@ class CheckedTable(WatchedTable):
             label = self.heading_for(role)
             if present and label and role not in present:
                 text = Message("the layout's column {label!r:.60} is not in the file", label=label)
-                yield Question("missing_column", role, text, (ignore(label),))
+                yield Question("missing_column", role, text, (do_without(label, self),))
 
     def _finish(self, questions: Sequence[Question]) -> None:
         """Raise AnswerNeeded for the contradictions that are left after the last row."""

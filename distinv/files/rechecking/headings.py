@@ -11,7 +11,7 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import Columns, ignore, labels_of, positions_of
+from distinv.files.reading.columns import Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
 from distinv.files.rechecking.unknown_origins import guess_would_read
@@ -21,7 +21,7 @@ from distinv.files.suggesting.headings import GROUPS, matches
 from distinv.files.suggesting.topics import mentions, names_price, subject_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
-from distinv.model import Question
+from distinv.model import Answer, Question
 
 DESCRIPTIVE_ROLES = ("name", "note")
 """The roles whose columns can come and go without changing the stock."""
@@ -131,8 +131,16 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
         for other in new
     ]
     if role not in table.wanted.needed:
-        answers.append(ignore(label))
+        answers.append(do_without(label, table))
     return Question("missing_column", role, text, tuple(answers))
+
+
+def do_without(label: str, table: Table) -> Answer:
+    """Return the answer that drops a missing column from the layout."""
+    roles = {label: ""}
+    if table.layout.columns[label] == "packs":  # A pack size alone would multiply the loose units.
+        roles[table.heading_for("pack_size")] = ""
+    return answer(Message("ignore the column"), columns=roles)
 
 
 def may_add(label: str, table: Table) -> bool:

@@ -25,7 +25,7 @@ from distinv.files.suggesting.status_doubts import (
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary
 from distinv.files.suggesting.topics import mentions, subject_of
-from distinv.files.words import flag_of
+from distinv.files.words import flag_of, words_for
 from distinv.layout import IGNORE
 from distinv.model import MAIN
 
@@ -38,7 +38,9 @@ _TYPICAL_ROWS = 20
 
 def is_likely_accident(column: ColumnSummary, role: str, table: Table) -> bool:
     """Return whether nobody seems to have chosen to ignore a column that may have this `role`."""
-    if matches("location", column.label) or guess_would_read(column.label, table):
+    was_unknown = words_for("fixed_unread_by_0_4").matches(column.label)
+    would_be_read = matches("location", column.label) or guess_would_read(column.label, table)
+    if would_be_read and not was_unknown:
         return False
     if role == "pack_size" or column.subject == "packs":
         return True

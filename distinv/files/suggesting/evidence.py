@@ -24,7 +24,7 @@ from distinv.files.suggesting import location_doubts, quantity_doubts, status_do
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.statuses import meaning_of
-from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
+from distinv.files.suggesting.summaries import ColumnSummary, FileSummary, quantity_of
 from distinv.files.suggesting.topics import Subject, subject_of
 from distinv.files.words import flag_of, heading_of
 from distinv.model import MAIN, Question
@@ -98,7 +98,11 @@ class Evidence:
             elif question := self._contradiction(column):
                 found.questions.append(question)
             elif doubt := self._doubt(column):
-                found.doubts.append(doubt)
+                if column.subject or status_doubts.is_headed_as_status(column):
+                    # Confirming a doubt would end the checks of this column in later files.
+                    self._table.notes.append(doubt.text)
+                else:
+                    found.doubts.append(doubt)
         if location_columns:  # One answer settles them all.
             found.questions.insert(0, location_doubts.ask_per_location(location_columns, file))
         return found
@@ -161,7 +165,8 @@ class Evidence:
         signs = {amount: _sign_of(amount) for amount in set(amounts)}
         file.has_negatives |= -1 in signs.values()
         file.has_locations |= any("location" in values for values in chunk.values)
-        file.first_quantities |= _first_numbers(chunk, amounts)
+        sample = self._sample_of(chunk, reader.columns)
+        file.first_quantities |= _numbers_in(sample, amounts)
         adds_sellable = []
         if file.kind == "receive":
             for values, amount in zip(chunk.values, amounts, strict=True):
@@ -176,10 +181,21 @@ class Evidence:
             _compare_with_amounts(column, texts, amounts, signs)
             if column.has_few_values:
                 column.sellable_values.update(compress(texts, adds_sellable))
-            column.first_numbers |= _first_numbers(chunk, texts)
+            column.first_numbers |= _numbers_in(sample, texts)
             # A price in JSON has a decimal point in every country.
             if column.label in reader.layout.prices and not self._table.is_json:
                 self._table.number_format.note_prices([cells[position] for cells in chunk.cells])
+
+    def _sample_of(self, chunk: _Chunk, columns: Columns) -> dict[int, int]:
+        """Return the index of each row to sample: the first ones, and those with packs."""
+        packs = [at for at in columns.unused if subject_of(columns.headings[at]) == "packs"]
+        if len(self._file.first_quantities) >= 2 * CHUNK_ROWS:
+            packs = []
+        sample = {}
+        for index, (row, cells) in enumerate(zip(chunk.numbers, chunk.cells, strict=True)):
+            if row <= CHUNK_ROWS or (packs and number_of(str(cells[packs[0]]))):
+                sample[row] = index
+        return sample
 
     def _is_sellable(self, values: dict[str, Any], columns: Columns) -> bool:
         """Return False for a row that goes to a location such as a quarantine.
@@ -234,23 +250,18 @@ def _compare_with_amounts(
     for (text, amount), rows in Counter(zip(texts, amounts, strict=True)).items():
         if column.has_few_values:
             column.signs_by_value.setdefault(text, set()).add(signs[amount])
-        number = number_of(text)
-        if number is None or number == (number_of(amount) or 0):
+        number = quantity_of(text)
+        if number is None or number == (quantity_of(amount) or 0):
             continue
         if not column.differing_rows:
             column.first_difference = text, amount
         column.differing_rows += rows
 
 
-def _first_numbers(chunk: _Chunk, texts: Sequence[str]) -> dict[int, float]:
-    """Return the numbers among a column's `texts` that are in the first rows of the file."""
-    numbers = {}
-    for row, text in zip(chunk.numbers, texts, strict=True):
-        if row > CHUNK_ROWS:
-            break
-        if (number := number_of(text)) is not None:
-            numbers[row] = number
-    return numbers
+def _numbers_in(sample: dict[int, int], texts: Sequence[str]) -> dict[int, float]:
+    """Return the number that a column has in each sampled row, if it has one."""
+    numbers = {row: quantity_of(texts[index]) for row, index in sample.items()}
+    return {row: number for row, number in numbers.items() if number is not None}
 
 
 def _may_matter(column: ColumnSummary) -> bool:

@@ -54,6 +54,8 @@ def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
     label = column.label
     if not column.quantity_heading or not column.may_hold_quantities or not column.differing_rows:
         return None
+    if column.subject and not any(column.numbers):  # This is like a `Damaged` without damage.
+        return None
     if mentions(label, "topic_price", "topic_money") or matches("reorder_point", label):
         return None
     if not mentions_stock(label) and not _has_unexplained_numbers(column, file):
@@ -68,13 +70,16 @@ def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
         number=column.first_difference[0],
         quantity=column.first_difference[1],
     )
-    return Question("column", label, text, (*_as_quantity(column, file), ignore(label)))
+    other_answers = column.ask(text, _deductions(column, file)).answers
+    return Question("column", label, text, (*_as_quantity(column, file), *other_answers))
 
 
 def _has_unexplained_numbers(column: ColumnSummary, file: FileSummary) -> bool:
-    """Return False for ids and weights, and for fractions beside whole quantities."""
+    """Return False for row numbers, ids, weights, and fractions beside whole quantities."""
     label = column.label
-    if matches("reference", label):
+    offsets = {row - number for row, number in column.first_numbers.items()}
+    numbers_rows = label not in column.columns.headings and offsets in ({0}, {1})
+    if numbers_rows or matches("reference", label):
         return False
     if topic_of(label) == "other" and not mentions(label, "topic_plan") and not column.subject:
         return False
@@ -128,8 +133,10 @@ def _outranks_quantity(column: ColumnSummary, file: FileSummary) -> bool:
     is_delivered = column.subject in ("shipped", "received")
     if not column.differing_rows and not (is_delivered and column.has_gaps(file)):
         return False
-    if column.numbers == [1] and column.differing_rows > 1:  # The lines are merely ticked off.
-        return False
+    is_flag = column.subject == "recounted" and not column.has_gaps(file)
+    ticks = {0, 1} if is_flag else {1}
+    if ticks.issuperset(column.numbers) and column.differing_rows > 1:
+        return False  # The lines are merely ticked off.
     used = subject_of(column.quantity_heading)
     if file.wanted.subject == "stock":
         ranks = _STOCK_RANKS
@@ -205,23 +212,32 @@ def ask_if_loose_units(
     if packs.subject != "packs" or not used or not packs.may_hold_quantities:
         return None
     sizes = next((column for column in others if _may_hold_pack_sizes(column)), None)
-    if sizes is None and not words_for("topic_loose").matches(used):
+    is_loose = words_for("topic_loose").matches(used)
+    if sizes is None and not is_loose:
         return None  # A `Qty` of 1 may well come in 3 cartons.
-    for row, count in packs.first_numbers.items():
-        size = sizes.first_numbers.get(row, 1) if sizes else 1
-        # The last pack need not be full.
-        if count >= 1 and 0 <= file.first_quantities.get(row, 0) <= (count - 1) * size:
-            return _ask_about_packs(packs, sizes)
-    return None
+    if not packs.differing_rows:  # The stock is kept in packs.
+        return None
+    counts = {row: count for row, count in packs.first_numbers.items() if count >= 1}
+    units = {row: abs(file.first_quantities.get(row, 0)) for row in counts}
+    if sizes is None:
+        is_rest = 2 * sum(units[row] < counts[row] for row in counts) > len(counts)
+    else:
+        size = {row: sizes.first_numbers.get(row, 1) for row in counts}
+        # The last pack need not be full, but it would be in some line.
+        has_empty_pack = any(units[row] <= (counts[row] - 1) * size[row] for row in counts)
+        is_rest = has_empty_pack or (is_loose and all(units[row] < size[row] for row in counts))
+    return _ask_about_packs(packs, sizes) if counts and is_rest else None
 
 
 def _may_hold_pack_sizes(column: ColumnSummary) -> bool:
     """Return whether a heading is like `Case size` or `Units/case`."""
     if not column.holds_counts or column.subject == "packs":
         return False
-    if column.subject == "pack_size":
+    label = column.label
+    if column.subject == "pack_size" or words_for("topic_contents").matches(label):
         return True
-    return mentions(column.label, "topic_quantity") and bool(_PACKS & set(words_in(column.label)))
+    names_pack = mentions(label, "topic_contents") or not _PACKS.isdisjoint(words_in(label))
+    return names_pack and mentions(label, "topic_quantity") and topic_of(label) != "money"
 
 
 def _ask_about_packs(packs: ColumnSummary, sizes: ColumnSummary | None) -> Question:

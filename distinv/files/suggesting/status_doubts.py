@@ -190,6 +190,8 @@ def _has_outstanding_lines(column: ColumnSummary) -> bool:
         return False in column.flags
     if column.subject == "shortfall":
         return True in column.flags
+    if column.subject in ("marker", "") and "shipped" in map(subject_of, column.words):
+        return any(mentions(word, "mark_not_arrived") or _is_open(word) for word in column.words)
     if column.subject != "status":
         return any(map(words_for("topic_shortfall").matches, column.words))
     for word in column.words:

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.reading.cell_formats import is_blank, is_total
+from distinv.files.reading.cell_formats import is_blank, is_total, number_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.topics import mentions
+from distinv.files.suggesting.topics import subject_of
+from distinv.files.words import words_for
 from distinv.model import Question
 
 _TEXTS_MAX = 20
 """Number of different texts that are reported, and of those that are asked about."""
 _TEXT_CHARS = 100
+_PHRASE_END = re.compile(r"[,;:.()/–]| - ")
+_NOT_ARRIVED = words_for("mark_not_arrived")
+_AROUND = words_for("around_not_arrived").keys
 _SUFFIX = " (subheading)"
 """This keeps an answer about the text `Cancelled` from redefining the status `Cancelled`."""
 _SKIPPED = Message("below a text whose lines are skipped")
@@ -76,18 +81,32 @@ class Subheadings:
     def _text_in(self, row: Row, cells: Sequence[Any]) -> str:
         """Return the text of a line that is about no item, or else ""."""
         filled = [str(cell).strip() for cell in cells if not is_blank(cell)]
-        text = " ".join(filled)[:_TEXT_CHARS].strip()
-        if self._excludes_lines(str(row.values.get("sku", text))):
+        text = ", ".join(filled)[:_TEXT_CHARS].strip()
+        sku = str(row.values.get("sku", ""))
+        if self._excludes_lines(sku or text):
             return text
-        if len(filled) != 1 or is_total(text) or not any(map(str.isalpha, text)):
+        if is_total(sku or text) or not any(map(str.isalpha, text)):
             return ""
         if self._amount in row.values and text[0].isdigit():  # This is like `3 pcs`.
             return ""
-        is_code = " " not in text and (text.isupper() or any(map(str.isdigit, text)))
-        return "" if is_code and "sku" in row.values else text
+        is_one_word = " " not in sku
+        if is_one_word and any(map(str.isdigit, sku)):
+            return ""
+        # An item without a quantity is common in a stock list, but rare among movements.
+        is_movement = self._table.wanted.subject == "changes"
+        if len(filled) > 1:
+            has_numbers = any(number_of(cell) is not None for cell in filled)
+            return text if is_movement and sku and not sku.isupper() and not has_numbers else ""
+        return "" if is_one_word and sku.isupper() and not is_movement else text
 
     def _excludes_lines(self, text: str) -> bool:
-        return self._table.kind == "receive" and mentions(text, "mark_not_arrived")
+        """Return whether a text is recognized. Like a heading, it must have only known words."""
+        if self._table.kind == "orders":
+            return subject_of(text) in ("void", "return") and not self._table.heading_for("status")
+        if self._table.kind != "receive":
+            return False
+        phrases = [phrase for phrase in _PHRASE_END.split(text) if _NOT_ARRIVED.occurs_in(phrase)]
+        return any(_AROUND.issuperset(_NOT_ARRIVED.others_in(phrase)) for phrase in phrases)
 
     def _note(self, text: str, line: int) -> None:
         """Follow the answer about a text, or keep the text to ask about it."""

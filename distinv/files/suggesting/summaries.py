@@ -11,14 +11,21 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, Wanted, ignore
 from distinv.files.suggesting.topics import Subject, mentions
-from distinv.files.words import flag_of
+from distinv.files.words import FRACTIONAL_UNITS, PIECES, flag_of
 from distinv.model import Question
 
 VALUES_MAX = 40
 """Number of different values above which a column holds free text or numbers."""
+_UNITS = PIECES | FRACTIONAL_UNITS
 _EXAMPLES_SHOWN = 4
 _QUANTITY_MAX = 10_000_000
 """A larger number is a code or a date."""
+
+
+def quantity_of(text: str) -> float | None:
+    """Return the number in a cell such as `10` or `10 pcs`, or else None."""
+    number, _, unit = text.rpartition(" ")
+    return number_of(number if unit.casefold() in _UNITS else text)
 
 
 @define
@@ -80,7 +87,7 @@ class ColumnSummary:
 
     @property
     def numbers(self) -> list[float]:
-        numbers = map(number_of, self.signs_by_value)
+        numbers = map(quantity_of, self.signs_by_value)
         return [number for number in numbers if number is not None]
 
     @property
