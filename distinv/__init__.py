@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from distinv import calls as calls
     from distinv._util.version import __version__ as __version__
     from distinv.api.calls import CommandOptions as CommandOptions
+    from distinv.api.checkout import OrderStatus as OrderStatus
     from distinv.api.ended_reservations import ReservationEndedWarning as ReservationEndedWarning
     from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
@@ -82,6 +83,7 @@ if TYPE_CHECKING:
     from distinv.errors import WrongEventLoop as WrongEventLoop
     from distinv.layout import Layout as Layout
     from distinv.layout import SkipRule as SkipRule
+    from distinv.methods.checkout import Checkout as Checkout
     from distinv.model import MAIN as MAIN
     from distinv.model import Answer as Answer
     from distinv.model import AttributeValue as AttributeValue
@@ -134,6 +136,8 @@ else:
         "distinv.store.inventory_store": "InventoryStore",
         "distinv.client.client": "InventoryClient",
         "distinv.client.live": "LiveStock",
+        "distinv.methods.checkout": "Checkout",
+        "distinv.api.checkout": "OrderStatus",
         "distinv.client.status": "ClusterStatus KnownServer ServerStatus",
         "distinv.config": "Config FaultSettings Limits Network Timing",
         "distinv.wire.key_file": "new_key",

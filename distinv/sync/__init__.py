@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 from distinv._util.lazy import export_lazily
 
 if TYPE_CHECKING:
+    from distinv.sync.checkout import Checkout as Checkout
+
     # `Client`, `Key` and `T` are exported only for backward compatibility.
     from distinv.sync.client import Client as Client
     from distinv.sync.client import InventoryClient as InventoryClient
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
     from distinv.sync.partitions import PartitionedClient as PartitionedClient
 else:
     _EXPORTS = {
+        "distinv.sync.checkout": "Checkout",
         "distinv.sync.client": "Client InventoryClient Key LiveStock T",
         "distinv.sync.partitions": "PartitionedClient",
     }

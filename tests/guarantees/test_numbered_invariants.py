@@ -61,6 +61,18 @@ docs/extend/protocol.md
     core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
     core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
 
+distinv/api/checkout.py
+ 1. A command takes effect only if the order is as it was read.
+    inventory/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket
+ 2. Every `reserve` changes the versions.
+    inventory/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
+ 3. The reconciler reads before it asks.
+    inventory/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
+ 4. Wanted units are never released in between.
+    inventory/test_checkout.py::test_reserve_keeps_its_units_from_backorders_and_safety_stock
+ 5. The reference names the owner.
+    inventory/test_checkout.py::test_checkout_leaves_other_reservations_alone
+
 distinv/client/lending.py
  1. The loop runs nothing while it offers the session.
     client/test_lending_invariants.py::test_loop_runs_no_job_while_a_caller_is_inside_the_session

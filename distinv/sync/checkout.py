@@ -1,0 +1,65 @@
+"""`Checkout` for the blocking client and the store. `api/checkout.py` has the logic."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import timedelta
+
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.api.checkout import CheckoutSteps, OrderNumber, OrderStatus
+from distinv.methods.blocking_methods import BlockingInventory
+from distinv.model import MAIN, Lines
+
+
+class Checkout:
+    """Blocking version of `distinv.Checkout`, for a blocking client or an `InventoryStore`."""
+
+    def __init__(
+        self,
+        inventory: BlockingInventory,
+        shop: str,
+        *,
+        locations: Sequence[str] = (MAIN,),
+        keep: int = 0,
+    ) -> None:
+        if not isinstance(inventory, BlockingInventory):
+            raise TypeError(
+                "distinv.sync.Checkout needs a blocking client or a store. "
+                "For an asynchronous client, use distinv.Checkout."
+            )
+        self._inventory = inventory  # A client closes when it is no longer referenced.
+        self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep)
+
+    def reserve(self, order: OrderNumber, lines: Lines) -> None:
+        """Reserve exactly these goods for an order, in place of its earlier basket."""
+        run_now(self._steps.reserve(order, lines))
+
+    def available(self, order: OrderNumber, sku: str) -> int:
+        """Return the units that an order can get, including those that it has reserved."""
+        return run_now(self._steps.available(order, sku))
+
+    def ship(self, order: OrderNumber, lines: Lines) -> None:
+        """Record all units that have left so far, after the shop's transaction has committed."""
+        run_now(self._steps.ship(order, lines))
+
+    def cancel(self, order: OrderNumber) -> None:
+        """Release the units of an order that are not shipped. It can be reserved again later."""
+        run_now(self._steps.reserve(order, ()))
+
+    def reconcile(
+        self, status_of: Callable[[str], OrderStatus], *, grace: float | timedelta = 900.0
+    ) -> list[str]:
+        """Ask the shop about each order that has reserved goods, and make the stock agree.
+
+        `status_of` runs in the calling thread.
+        """
+
+        async def ask(order: str) -> OrderStatus:
+            return status_of(order)
+
+        return run_now(self._steps.reconcile(ask, grace))
+
+    def reference(self, order: OrderNumber) -> str:
+        """Return the reference of an order's reservations and sales."""
+        return self._steps.reference(order)
