@@ -11,7 +11,14 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
-from distinv.cli.options import background_tasks, config_of, make_client, run_on, secret_of
+from distinv.cli.options import (
+    background_tasks,
+    config_of,
+    make_client,
+    run_on,
+    secret_of,
+    servers_of,
+)
 from distinv.cli.times import warn_of_years
 from distinv.errors import NoServer, OutcomeUnknown
 
@@ -85,7 +92,7 @@ async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awai
     """Run `work`, and add the names of any other clusters found to a NoServer error."""
     import anyio
 
-    if options.servers is not None:
+    if servers_of(options):
         return await work()
     listeners: list[BeaconListener] = []
     last = anyio.current_time() + SOON_S + LISTEN_S

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import getpass
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from importlib import import_module
 from importlib.util import find_spec
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
     from distinv.config import Config
     from distinv.credentials import Credential
-    from distinv.transport.api import TransportFactory
+    from distinv.transport.api import Address, TransportFactory
 
     Commands: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]
 else:
@@ -64,7 +64,8 @@ def add_network(parser: argparse.ArgumentParser, *, required: bool = True) -> No
     group.add_argument(
         "--servers",
         metavar="HOST:PORT,…",
-        help="server addresses to use instead of discovery",
+        help="server addresses to use instead of discovery (default: the DISTINV_SERVERS "
+        "environment variable)",
     )
     group.add_argument(
         "--discovery",
@@ -238,9 +239,12 @@ def client_transport_of(options: argparse.Namespace) -> TransportFactory | None:
     return None if options.transport is None and not isinstance(factory, FaultyFactory) else factory
 
 
-def servers_of(options: argparse.Namespace) -> list[str] | None:
+def servers_of(options: argparse.Namespace) -> Sequence[str | Address]:
+    """Return the addresses from `--servers` or the environment, if any. Raises ConfigError."""
+    from distinv.discovery.environment import default_servers
+
     if options.servers is None:
-        return None
+        return default_servers(options.discovery, config_of(options).network)
     return [part.strip() for part in options.servers.split(",") if part.strip()]
 
 

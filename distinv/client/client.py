@@ -51,6 +51,7 @@ from distinv.credentials import (
     revoked_names,
 )
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
+from distinv.discovery.environment import default_servers
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.errors import (
@@ -67,7 +68,13 @@ from distinv.transport.api import Address, TransportContext, TransportFactory, r
 from distinv.transport.hosting import open_transport
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
-from distinv.wire.key_file import KEY_VARIABLE, fingerprint_of, load_key, load_secret
+from distinv.wire.key_file import (
+    KEY_VARIABLE,
+    content_or_path,
+    fingerprint_of,
+    load_key,
+    load_secret,
+)
 from distinv.wire.keyring import seal_for
 from distinv.wire.messages import KeyAnswer, StatusReply
 from distinv.wire.shared_limits import named_limits
@@ -98,10 +105,12 @@ class InventoryClient(AsyncInventory):
 
     Args:
         cluster_name: Name of the cluster.
-        key: The cluster key or a credential, or the path of a file that contains it. The default is
-            the file named by the DISTINV_KEY environment variable. Without a key, only servers on
-            this machine are found, unless `insecure` is set.
-        servers: Server addresses ("HOST:PORT") to contact, instead of discovering servers.
+        key: The cluster key or a credential: the path of its file, or the file's content as bytes
+            or text. The default is the file named by the DISTINV_KEY environment variable. Without
+            a key, only servers on this machine are found, unless `insecure` is set.
+        servers: Server addresses ("HOST:PORT") to contact, instead of discovering servers. The
+            default is the DISTINV_SERVERS environment variable, unless you choose another
+            discovery or beacon port.
         plugins: Additional plugin objects to register.
         name: Name to record as the `actor` of ledger entries. With a credential, the name in the
             credential is used.
@@ -144,7 +153,9 @@ class InventoryClient(AsyncInventory):
         limits = self._config.limits
         self._cluster_name = text_name("the cluster name", cluster_name, limits)
         self._name = "" if name is None else text_name("the client name", name, limits)
-        self._key = load_secret(os.environ.get(KEY_VARIABLE) if key is None else key)
+        self._key = load_secret(
+            os.environ.get(KEY_VARIABLE) if key is None else content_or_path(key)
+        )
         if isinstance(self._key, Credential) and self._name not in ("", self._key.claims.name):
             raise ConfigError(
                 f"the credential belongs to {self._key.claims.name!r} and cannot be used with "
@@ -152,6 +163,8 @@ class InventoryClient(AsyncInventory):
             )
         claims = self._key.claims if isinstance(self._key, Credential) else None
         self._insecure = insecure
+        if servers is None:
+            servers = default_servers(discovery, self._config.network)
         self._servers = parse_addresses(servers or (), self._config.network)
         self._backend = ClientBackend(
             self._cluster_name, claims, self._config.timing, timeout, tracer
@@ -597,7 +610,7 @@ class InventoryClient(AsyncInventory):
         safe to repeat.
 
         Args:
-            key: The new key, or the path of its file.
+            key: The new key, or the path or content of its file.
             confirmed: Proceed even if another key rotation is unfinished.
             timeout: Seconds to wait. The default is the client's timeout.
 
@@ -610,7 +623,7 @@ class InventoryClient(AsyncInventory):
             PermissionDenied: The client has a credential instead of the cluster key.
             Unavailable: A server stopped answering.
         """
-        new = load_key(key)
+        new = load_key(content_or_path(key))
         assert new is not None
         return await self._key_change(timeout).add(new, confirmed=confirmed)
 
@@ -622,7 +635,7 @@ class InventoryClient(AsyncInventory):
         This is the second step of a key rotation.
 
         Args:
-            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            key: The key, the path or content of its file, or its fingerprint (eight hex digits).
             timeout: Seconds to wait. The default is the client's timeout.
 
         Raises:
@@ -630,7 +643,7 @@ class InventoryClient(AsyncInventory):
             PermissionDenied: The client has a credential instead of the cluster key.
             Unavailable: A server stopped answering.
         """
-        await self._key_change(timeout).use(fingerprint_of(key))
+        await self._key_change(timeout).use(fingerprint_of(content_or_path(key)))
 
     async def drop_key(
         self,
@@ -644,7 +657,7 @@ class InventoryClient(AsyncInventory):
         This is the last step of a key rotation.
 
         Args:
-            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            key: The key, the path or content of its file, or its fingerprint (eight hex digits).
             confirmed: Proceed even if other clients still use the key.
             timeout: Seconds to wait. The default is the client's timeout.
 
@@ -654,7 +667,7 @@ class InventoryClient(AsyncInventory):
             Unavailable: A server stopped answering.
         """
         own = seal_for(self._key).key_print.hex()
-        fingerprint = fingerprint_of(key)
+        fingerprint = fingerprint_of(content_or_path(key))
         record = partial(self._admin_request, "drop_key", None, timeout, name=fingerprint)
         await self._key_change(timeout).drop(fingerprint, own, record, confirmed=confirmed)
 

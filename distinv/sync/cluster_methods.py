@@ -251,7 +251,7 @@ class ClusterMethods:
         safe to repeat.
 
         Args:
-            key: The new key, or the path of its file.
+            key: The new key, or the path or content of its file.
             confirmed: Proceed even if another key rotation is unfinished.
             timeout: Seconds to wait. The default is the client's timeout.
 
@@ -276,7 +276,7 @@ class ClusterMethods:
         This is the second step of a key rotation.
 
         Args:
-            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            key: The key, the path or content of its file, or its fingerprint (eight hex digits).
             timeout: Seconds to wait. The default is the client's timeout.
 
         Raises:
@@ -298,7 +298,7 @@ class ClusterMethods:
         This is the last step of a key rotation.
 
         Args:
-            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            key: The key, the path or content of its file, or its fingerprint (eight hex digits).
             confirmed: Proceed even if other clients still use the key.
             timeout: Seconds to wait. The default is the client's timeout.
 

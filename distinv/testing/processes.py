@@ -40,6 +40,7 @@ from distinv._util.eventloop import require_running_clock
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
+from distinv.discovery.environment import SERVERS_VARIABLE
 from distinv.entry import NodeId
 from distinv.errors import ConfigError, Unavailable
 from distinv.testing.ports import ReservedPorts
@@ -52,7 +53,7 @@ from distinv.testing.server_process import (
 )
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.faulty import Cuts, faulty
-from distinv.wire.key_file import KEY_VARIABLE, new_key
+from distinv.wire.key_file import KEY_VARIABLE, content_or_path, load_key, new_key
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -158,6 +159,8 @@ class ServerProcesses:
         self.transport = transport
         _transport_factory(transport)
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
+        if key is not None:
+            key = load_key(content_or_path(key))
         # A client without an explicit key would use the key from the environment.
         self.key = new_key() if key is None and KEY_VARIABLE in os.environ else key
         self._directory = Path(directory) if directory is not None else None
@@ -312,8 +315,7 @@ class ServerProcesses:
         bad_network = self._loss > 0 or cuts is not None
         transport = transport or self.transport
         factory = _transport_factory(transport)
-        if addresses := self._addresses_for(transport):
-            settings.setdefault("servers", addresses)
+        settings.setdefault("servers", self._addresses_for(transport))
         return InventoryClient(
             self.cluster,
             name=name,
@@ -545,11 +547,11 @@ def _transport_factory(name: str | None) -> TransportFactory:
 
 
 def _environment() -> dict[str, str]:
-    """Return an environment that imports this copy of distinv and has no cluster key or name."""
+    """Return an environment that imports this copy of distinv and selects no cluster or key."""
     env = {
         name: value
         for name, value in os.environ.items()
-        if name not in (KEY_VARIABLE, "DISTINV_CLUSTER")
+        if name not in (KEY_VARIABLE, SERVERS_VARIABLE, "DISTINV_CLUSTER")
     }
     package = str(Path(distinv.__file__).parents[1])
     env["PYTHONPATH"] = os.pathsep.join(filter(None, (package, env.get("PYTHONPATH", ""))))

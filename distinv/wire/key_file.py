@@ -9,10 +9,13 @@ import os
 import re
 import stat
 from codecs import BOM_UTF8, BOM_UTF16_LE
+from typing import TypeVar
 
 from distinv.credentials import Credential, is_credential, read_credential
 from distinv.errors import ConfigError
 from distinv.wire.seal import KEY_BYTES, KeySeal
+
+T = TypeVar("T")
 
 LOGGER = logging.getLogger("distinv.keys")
 
@@ -20,6 +23,8 @@ KEY_VARIABLE = "DISTINV_KEY"
 """The environment variable that names the key file."""
 _FILE_BYTES_MAX = 4_096
 _FINGERPRINT = re.compile(r"[0-9a-fA-F]{8}")
+_DAMAGED_KEY = re.compile(r"^[^/\\]*[A-Za-z0-9+]{32}|[A-Za-z0-9+/]{32}=")
+"""A long run of hex or base64 digits that is outside any directory, or ends with padding."""
 
 
 def new_key() -> bytes:
@@ -27,8 +32,39 @@ def new_key() -> bytes:
     return os.urandom(KEY_BYTES)
 
 
+def content_or_path(value: T) -> T | bytes:
+    """Encode text that is a key file's content, so that it is not taken for a path.
+
+    Apply this only to Python arguments. Other users can see a secret on a command line.
+    """
+    if isinstance(value, str) and _is_secret(value):
+        return value.encode(errors="replace")
+    return value
+
+
+def require_path(name: str | None) -> None:
+    """Raise ConfigError if the name of a key file is itself a key or a credential."""
+    if name is not None and _is_secret(name):
+        kind = "credential" if is_credential(name.encode(errors="replace")) else "cluster key"
+        raise ConfigError(
+            f"expected a file path, but got a {kind}; other users could read a {kind} that is "
+            "passed this way, so save it in a file that only you can read, and pass the path"
+        )
+
+
+def _is_secret(text: str) -> bool:
+    """Return whether text is a key or a credential, and not the name of an existing file."""
+    if os.path.exists(text):
+        return False
+    content = text.encode(errors="replace")
+    if is_credential(content):
+        return True
+    # Any path of 32 bytes would pass as a raw key.
+    return len(content) != KEY_BYTES and _decode_key(content) is not None
+
+
 def load_key(value: bytes | str | os.PathLike[str] | None) -> bytes | None:
-    """Load a cluster key, given as 32 bytes or as the path of a key file.
+    """Load a cluster key, given as the path of a key file or as its content in bytes.
 
     The file may hold 32 raw bytes, 64 hex digits, or base64. Raises ConfigError if the key is
     invalid or is a credential.
@@ -58,20 +94,32 @@ def load_secret(
 def _secret_from_bytes(value: bytes) -> bytes | Credential:
     if is_credential(value):
         return read_credential(value, "the given bytes")
-    if len(value) != KEY_BYTES:
-        raise ConfigError(f"a cluster key must be {KEY_BYTES} bytes long, not {len(value)}")
-    return value
+    return key_from_bytes(value)
+
+
+def key_from_bytes(value: bytes) -> bytes:
+    """Return the cluster key in the content of a key file. Raises ConfigError."""
+    key = _decode_key(value)
+    if key is None:
+        raise ConfigError(
+            f"a cluster key must be {KEY_BYTES} bytes long, not {len(value)}, or be the content "
+            "of a key file (64 hex digits or base64)"
+        )
+    return key
 
 
 def _secret_from_file(name: str | os.PathLike[str]) -> bytes | Credential:
     """Read a key or a credential from a file, and warn if other users could read it too."""
     path = os.fspath(name)
+    require_path(os.fsdecode(path))
     try:
         with open(path, "rb") as file:
             content = file.read(_FILE_BYTES_MAX)
             mode = os.fstat(file.fileno()).st_mode
     except OSError as error:
-        raise ConfigError(_explain_unreadable(name, error)) from None
+        raise ConfigError(_explain_unreadable(path, error.strerror)) from None
+    except ValueError:  # The name contains a null character, for example.
+        raise ConfigError(_explain_unreadable(path, "invalid file name")) from None
     if os.name == "posix" and stat.S_ISREG(mode) and mode & stat.S_IROTH:
         LOGGER.warning("key file %s is readable by all users; run chmod 600 %s", path, path)
     if is_credential(content):
@@ -86,21 +134,14 @@ def _secret_from_file(name: str | os.PathLike[str]) -> bytes | Credential:
     return key
 
 
-def _explain_unreadable(name: str | os.PathLike[str], error: OSError) -> str:
-    """Explain why a key file cannot be read. A name that is itself a secret is not repeated."""
-    if is_credential(os.fsencode(name)):
+def _explain_unreadable(path: str, reason: str | None) -> str:
+    """Explain why a key file cannot be read. A name that may be a secret is not repeated."""
+    if _DAMAGED_KEY.search(path) or not path.isprintable():
         return (
-            "expected a file path, but got a credential; other users could read a "
-            "credential that is passed this way, so save it in a file that only you can "
-            "read, and pass the path"
+            f"cannot read the key file: {reason}; its name is not shown, because it may be a "
+            "damaged key"
         )
-    # Any path of 32 characters would pass as a raw key.
-    if len(str(name)) != KEY_BYTES and _decode_key(os.fsencode(name)) is not None:
-        return (
-            "expected a file path, but got a cluster key; other users could read a key that is "
-            "passed this way, so save it in a file that only you can read, and pass the path"
-        )
-    return f"cannot read the key file {os.fspath(name)}: {error.strerror}"
+    return f"cannot read the key file {path}: {reason}"
 
 
 def key_print(key: bytes) -> str:

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from distinv.credentials import Claims, Credential, decode_claims, encode_claims
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram
+from distinv.wire.key_file import key_from_bytes
 from distinv.wire.seal import (
     FINGERPRINT_BYTES,
     KEY_BYTES,
@@ -40,11 +41,12 @@ def make_credential(key: bytes, claims: Claims, nonce: bytes = b"") -> Credentia
     """Issue a credential under a cluster key.
 
     Args:
-        key: The 32-byte cluster key.
+        key: The 32-byte cluster key, or the bytes of its file.
         claims: The holder's name and permissions.
         nonce: A fixed 12-byte nonce, for simulations only. By default it is random, so every call
             returns a different credential, even for the same claims.
     """
+    key = key_from_bytes(key)
     nonce = nonce or os.urandom(_NONCE_BYTES)
     ticket = nonce + _ticket_cipher(key).encrypt(nonce, encode_claims(claims), None)
     return Credential(

@@ -105,6 +105,9 @@ def write_secret(path: str, text: str) -> None:
 
 
 def _run_change(options: argparse.Namespace) -> int:
+    from distinv.wire.key_file import require_path
+
+    require_path(options.file)
     if options.step and not options.file:
         fingerprint = "" if options.step == "add" else " or fingerprint"
         raise ConfigError(f"`distinv key {options.step}` requires a key file{fingerprint}")

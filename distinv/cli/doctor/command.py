@@ -83,10 +83,10 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     key = secret_of(options)
     listener = BeaconListener(config, key, options.discovery, options.cluster)
     async with anyio.create_task_group() as group:
-        if options.servers is None:
+        if not servers_of(options):
             group.start_soon(partial(listener.listen, insecure=options.insecure))
         replies = await _poll_status(client, min(LISTEN_S, options.timeout or LISTEN_S))
-        if not replies and options.servers is None:
+        if not replies and not servers_of(options):
             rest_s = min(LISTEN_LONG_S, options.timeout or LISTEN_LONG_S) - LISTEN_S
             if rest_s > 0:
                 replies = await _poll_status(client, rest_s)
@@ -154,7 +154,7 @@ async def _observations(
     from distinv.transport.addresses import parse_addresses
 
     network = listener.config.network
-    given = parse_addresses(servers_of(options) or (), network)
+    given = parse_addresses(servers_of(options), network)
     notices = {
         (notice.kind, notice.address): notice for notice in (*listener.notices, *client.warnings)
     }

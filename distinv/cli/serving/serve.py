@@ -137,7 +137,9 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
     from distinv.cli.serving.stopping import stop_signals
     from distinv.runtime.cluster import Cluster
     from distinv.transport.tcp_with_udp import open_udp_and_tcp
+    from distinv.wire.key_file import require_path
 
+    require_path(options.key)
     gc.freeze()  # Modules live until exit, so garbage collections can skip them.
     cluster = Cluster(
         options.cluster,
