@@ -127,3 +127,19 @@ def test_invalid_console_command_is_detected(typed: str, tmp_path: Path) -> None
     (command,) = commands(page)
     with pytest.raises(SystemExit, match="2"):
         command.parse()
+
+
+def test_quickstart_creates_each_cluster_and_data_directory_once() -> None:
+    """A reader who follows the page from top to bottom still has the earlier clusters."""
+    keys: dict[str, str | None] = {}
+    directories = []
+    for command in commands(ROOT / "docs/start/quickstart.md"):
+        options = command.parse()
+        if command.words[1] == "restore":
+            assert options.cluster not in keys, f"{command} creates a second cluster"
+        if command.words[1] == "serve":
+            first_key = keys.setdefault(options.cluster, options.key)
+            assert options.key == first_key, f"{command} creates a second cluster"
+            assert options.data not in directories, f"{command} reuses a directory"
+            directories.append(options.data)
+    assert directories
