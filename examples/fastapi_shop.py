@@ -6,12 +6,12 @@ An order on account is a single command. To take a payment, follow django_shop/c
 """
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
-from distinv import DistinvError, InventoryClient, LiveStock
+from distinv import DistinvError, InventoryClient, LiveStock, Unavailable
 from distinv.http_errors import problem_of
 
 
@@ -22,6 +22,8 @@ def create_app(inventory: InventoryClient | None = None) -> FastAPI:
     @asynccontextmanager
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         async with inventory, stock:
+            with suppress(Unavailable):  # Start even during an outage.
+                await stock.wait()
             yield
 
     app = FastAPI(lifespan=lifespan)
@@ -34,7 +36,6 @@ def create_app(inventory: InventoryClient | None = None) -> FastAPI:
 
     @app.get("/products/{sku}")
     async def product(sku: str) -> dict[str, str | int]:
-        await stock.wait()  # Returns at once after the first load.
         return {"name": stock.get_item(sku).name, "available": stock.available(sku)}
 
     @app.put("/orders/{order}")

@@ -28,6 +28,7 @@ from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer
 from distinv.client.stock_lists import read_lists
+from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -62,13 +63,13 @@ WRONG_CLIENT = (
 
 
 class RenewedTimeout(float):
-    """A timeout in seconds that restarts whenever the first load advances.
+    """A marker for the client's timeout, restarted whenever the first load advances.
 
-    Default timeouts have this type, because no fixed time suits inventories of every size.
+    This is the default, because no fixed time suits inventories of every size.
     """
 
 
-DEFAULT_TIMEOUT = RenewedTimeout(10)
+DEFAULT_TIMEOUT = RenewedTimeout()
 
 
 class LiveReads(ABC):
@@ -262,26 +263,47 @@ class LiveStock(LiveReads):
 
         Args:
             seq: Seq to wait for, such as that of a receipt.
-            timeout: Seconds to wait. By default, the wait continues for as long as the first load
-                advances, and for 10 seconds otherwise.
+            timeout: Seconds to wait. The default is the client's timeout, which restarts whenever
+                the first load advances.
 
         Raises:
             Unavailable: The copy did not reach `seq` in time.
             ConfigError: The client is closed or has failed.
         """
-        with anyio.move_on_after(seconds_of(timeout)) as waiting:
-            while self._error is None and (self._copy is None or self._copy.seq < seq):
+        await self._wait_for((seq, 0), timeout)
+        if self.seq < seq:
+            raise TimedOut(
+                f"The copy of the stock is at seq {self.seq}, and has not reached {seq} yet."
+            )
+
+    async def catch_up(self) -> None:
+        """Wait until the copy reflects every command that has returned, from any client.
+
+        Call this in a test, between a sale and the page that should show it. It asks the leader for
+        the latest change, and then waits for that change like `wait`.
+
+        Raises:
+            Unavailable: The query or the wait exceeded the client's timeout, as in an outage.
+            ConfigError: The client is closed or has failed.
+        """
+        latest = await self._backend.next_history(Watch())  # This read is linearizable.
+        await self._wait_for(latest.end, DEFAULT_TIMEOUT)
+        if self.copy.position < latest.end:
+            raise TimedOut("The copy of the stock has not caught up with the servers yet.")
+
+    async def _wait_for(self, position: tuple[int, int], timeout: float | timedelta) -> None:
+        """Return when the copy has reached a position or has failed, or after the timeout."""
+        is_default = timeout is DEFAULT_TIMEOUT
+        seconds = self._backend.timeout_us / SECOND if is_default else seconds_of(timeout)
+        with anyio.move_on_after(seconds) as waiting:
+            while self._error is None and (self._copy is None or self._copy.position < position):
                 if self._ended:
                     raise ConfigError("the client of this LiveStock is closed or has failed")
                 self._changed = self._changed or anyio.Event()
                 progress = self._progress
                 await self._changed.wait()
-                if isinstance(timeout, RenewedTimeout) and self._progress > progress:
-                    waiting.deadline = anyio.current_time() + timeout
-        if self.seq < seq:
-            raise TimedOut(
-                f"The copy of the stock is at seq {self.seq}, and has not reached {seq} yet."
-            )
+                if is_default and self._progress > progress:
+                    waiting.deadline = anyio.current_time() + seconds
 
     def _wake(self) -> None:
         if self._changed is not None:

@@ -335,7 +335,7 @@ def borrow(
     entered: client.InventoryClient, portal: LoopThread | BlockingPortal, owner: object = None
 ) -> InventoryClient:
     """Return a blocking wrapper for a client that is already open in the loop of `portal`."""
-    made = InventoryClient(backend_of(entered).cluster_name)
+    made = InventoryClient(backend_of(entered).cluster_name, servers=())
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
     backend.connections[process_key()] = _Connection(portal, entered, is_borrowed=True, owner=owner)
@@ -358,7 +358,7 @@ class _ProcessStock:
         """
         timeout = self._backend.timeout_us / SECOND
         if self._backend.has_default_timeout:
-            timeout = live.RenewedTimeout(timeout)
+            timeout = live.DEFAULT_TIMEOUT
         if self._waiting is None:
             self._waiting = anyio.Lock()
         async with self._waiting:
@@ -429,8 +429,8 @@ class LiveStock(live.LiveReads):
 
         Args:
             seq: Seq to wait for, such as that of a receipt.
-            timeout: Seconds to wait. By default, the wait continues for as long as the first load
-                advances, and for 10 seconds otherwise.
+            timeout: Seconds to wait. The default is the client's timeout, which restarts whenever
+                the first load advances.
 
         Raises:
             Unavailable: The copy did not reach `seq` in time.
@@ -438,3 +438,16 @@ class LiveStock(live.LiveReads):
         """
         running = self._live().stock
         self._backend.connection().portal.call(lambda: running.wait(seq, timeout=timeout))
+
+    def catch_up(self) -> None:
+        """Wait until the copy reflects every command that has returned, from any client.
+
+        Call this in a test, between a sale and the page that should show it. It asks the leader for
+        the latest change, and then waits for that change like `wait`.
+
+        Raises:
+            Unavailable: The query or the wait exceeded the client's timeout, as in an outage.
+            ConfigError: The client is closed or has failed.
+        """
+        running = self._live().stock
+        self._backend.connection().portal.call(running.catch_up)

@@ -41,6 +41,7 @@ class Client:
     """A client, which is also its backend, its driver and its session."""
 
     is_partitioned = False
+    timeout_us = 10_000_000
 
     def __init__(self):
         self._backend = self.session = self.router = self

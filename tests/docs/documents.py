@@ -4,6 +4,7 @@ An HTML comment on the line before each Python block says how the block is teste
 
     <!-- test: run -->        executed in a temporary directory
     <!-- test: compile -->    executed, but its functions need a network and are not called
+    <!-- test: pytest -->     run by pytest as a test file (test_snippets.py)
     <!-- test: program -->    run as a program next to a server (test_quickstart.py)
     <!-- test: hook -->       compared with the signature of a hook
     <!-- test: election X --> executed, and its election X is run in the simulator

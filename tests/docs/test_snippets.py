@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 from textwrap import indent
 from types import ModuleType
@@ -17,6 +19,7 @@ MARKS = (
     "notebook",
     "run",
     "compile",
+    "pytest",
     "program",
     "hook",
     "election",
@@ -67,3 +70,10 @@ def test_excerpt_matches_its_source_file(block: Block) -> None:
     _, name = block.mark.split()
     source = (ROOT / name).read_text("utf-8")
     assert any(indent(block.text, "    " * depth) in source for depth in range(3))
+
+
+@pytest.mark.slow
+def test_documented_application_tests_pass(tmp_path: Path) -> None:
+    for number, block in enumerate(documented_blocks("pytest")):
+        (tmp_path / f"test_{number}.py").write_text(block.text, "utf-8")
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import anyio
 import pytest
 
-from distinv.testing import MemoryCluster
+from distinv.testing import MemoryCluster, jumping_clock
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +33,7 @@ async def test_fastapi_shop():
             assert (await web.put("/orders/1", json={"MUG": 2})).json() == sold.json()
             refused = await web.put("/orders/2", json={"MUG": 2})
             assert (refused.status_code, refused.json()["shortages"][0]["available"]) == (409, 1)
-            await app.state.stock.wait(sold.json()["seq"])
+            await app.state.stock.catch_up()
             assert (await web.get("/products/MUG")).json()["available"] == 1
 
 
@@ -51,3 +52,21 @@ async def test_fastapi_product_page_works_right_after_startup_and_during_an_outa
             assert (await web.get("/products/MUG")).json() == {"name": "Mug", "available": 3}
             await cluster.crash(await cluster.leader())
             assert (await web.get("/products/MUG")).json() == {"name": "Mug", "available": 3}
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
+async def test_fastapi_pages_do_not_wait_after_a_start_during_an_outage(anyio_backend):
+    from fastapi_shop import create_app
+    from httpx import ASGITransport, AsyncClient
+
+    async with MemoryCluster(1) as cluster:
+        cluster.cut(*cluster.servers)
+        app = create_app(cluster.client(timeout=1))
+        web = AsyncClient(transport=ASGITransport(app), base_url="http://localhost")
+        async with app.router.lifespan_context(app), web:
+            with anyio.fail_after(0.5):
+                assert (await web.get("/products/MUG")).status_code == 503
+            cluster.heal()
+            await app.state.stock.wait(timeout=30)
+            assert (await web.get("/products/MUG")).status_code == 404

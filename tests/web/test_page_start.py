@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import anyio
 import pytest
 from asgi_caller import Caller
 
@@ -24,3 +25,16 @@ async def test_first_request_waits_for_the_stock(is_up, status):
             await cluster.crash(*cluster.servers)
         async with cluster.client() as client, LiveStock(client) as stock:
             assert (await Caller(make_app(client, stock=stock))("GET", "/")).status == status
+
+
+async def test_page_waits_only_once_after_a_start_during_an_outage():
+    async with MemoryCluster(1) as cluster:
+        cluster.cut(*cluster.servers)
+        async with cluster.client(timeout=1) as client, LiveStock(client) as stock:
+            call = Caller(make_app(client, stock=stock))
+            with anyio.fail_after(1.5):
+                for _ in range(3):
+                    assert (await call("GET", "/")).status == 503
+            cluster.heal()
+            await client.list_locations(timeout=30)
+            assert (await call("GET", "/")).status == 200

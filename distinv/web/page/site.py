@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl
 from weakref import WeakKeyDictionary
 
 import anyio
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
@@ -85,7 +85,7 @@ _YEAR_S = 365 * 24 * 3600
 _MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 
 
-@frozen
+@define
 class Site:
     _stock: LiveStock
     _access: Access
@@ -100,6 +100,8 @@ class Site:
     _routes: list[PageRoute] = field(init=False)
     _clock: ClusterClock = field(factory=ClusterClock)
     _counting_lock: anyio.Lock = field(factory=anyio.Lock)
+    _has_waited: bool = False
+    """Whether a request has already waited for the first load."""
 
     @_routes.default
     def _collect_routes(self) -> list[PageRoute]:
@@ -169,8 +171,7 @@ class Site:
                 claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
                 _check_author(visit)
-                with suppress(DistinvError):  # A view that needs the stock reports the error.
-                    await self._stock.wait(timeout=_LOADING_S)
+                await self._wait_for_stock()
                 dates_entries = visit.route.section in ("scan", "stocktakes")
                 if dates_entries and self._stock.is_current:
                     await self._clock.synchronize(client)
@@ -190,6 +191,17 @@ class Site:
                 "This credential is not accepted. Use the whole file, or ask for a new one."
             )
             return visit.render("sign_in", 403, problem="" if token is None else problem)
+
+    async def _wait_for_stock(self) -> None:
+        """Wait for the first load, but only once while no server can be reached."""
+        stock = self._stock
+        if stock.is_loaded:
+            return
+        # A view that needs the stock reports the error.
+        with suppress(DistinvError), anyio.move_on_after(_LOADING_S):
+            if not self._has_waited or any(server.reachable for server in stock.servers):
+                await stock.wait()
+        self._has_waited = True
 
     async def _confirm(self, client: InventoryClient) -> Claims | None:
         """Ask a server to confirm the visitor's claims, and return them.
