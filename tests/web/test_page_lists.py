@@ -233,6 +233,57 @@ async def test_downloads_name_movements_and_states_as_the_page_does(shop):
         assert f';"{word}";' in await shop.text(f"/ui/download?table={table}&lang=de")
 
 
+@pytest.mark.parametrize("commit", [False, True])
+async def test_order_page_asks_before_it_ships(shop, commit):
+    order = await shop.client.reserve({"MUG": 3}, commit=commit)
+    await shop.client.fulfill(order, {"MUG": 1})
+    html = await shop.text("/ui/order?id=1")
+    assert 'value="ship"' not in html
+    question = unescape(re.search(r'href="([^"]*)#advance">Ship<', html)[1])
+    html = await shop.text(question)
+    assert "Has this order been paid" in html
+    assert 'value="ship"' in html
+    assert "Ja, Auftrag ausliefern" in await shop.text(f"{question}&lang=de")
+    assert (await shop.client.level("MUG")).on_hand == 4
+
+
+async def test_headings_show_the_reference_if_there_is_one(shop):
+    order = await shop.client.reserve({"MUG": 1}, reference="<WEB-501>")
+    shipped = await shop.client.fulfill(order)
+    await shop.client.reserve({"MUG": 1})
+    headings = {
+        "/ui/order?id=1": "Order &lt;WEB-501&gt;",
+        "/ui/order?id=2": "Order 2",
+        f"/ui/booking?seq={shipped.version}": "Booking &lt;WEB-501&gt;",
+    }
+    for path, heading in headings.items():
+        html = await shop.text(path)
+        assert f"<h1>{heading}" in html
+        assert f"<title>{heading}" in html
+
+
+@pytest.mark.parametrize("name", ["orders", "history"])
+async def test_search_finds_another_case_but_prefers_the_typed_one(shop, name, monkeypatch):
+    monkeypatch.setattr("distinv.web.page.search._SAMPLE_ROWS", 1)
+    await shop.client.receive({"MUG": 9})
+    for reference in "WEB-501", "till-ä", "ab", "AB", "eBay-1", "eBay-2":
+        await shop.client.fulfill(await shop.client.reserve({"MUG": 1}, reference=reference))
+    stored = {"web-501": "WEB-501", "TILL-Ä": "till-ä", "ab": "ab", "AB": "AB", "ebay-1": "eBay-1"}
+    for typed, reference in stored.items():
+        query = f"reference={quote(typed)}&sku=mug"
+        assert f"<bdi>{reference}</bdi>" in await shop.text(f"/ui/{name}?{query}")
+        assert {row["Reference"] for row in await download(shop, name, query)} == {reference}
+    assert await download(shop, name, "reference=web-50") == []
+
+
+async def test_search_prefers_a_deleted_sku_to_another_case(shop):
+    await shop.client.put_item("mug")
+    await shop.client.receive({"mug": 1})
+    await shop.client.ship({"mug": 1})
+    await shop.client.delete_item("mug")
+    assert "Blue mug" not in await shop.text("/ui/history?sku=mug")
+
+
 async def test_order_shows_its_goods_and_ships_once(shop):
     path = "/ui/order?id=1"
     order = await shop.client.backorder({"MUG": 8})
@@ -240,7 +291,8 @@ async def test_order_shows_its_goods_and_ships_once(shop):
     order = await shop.client.fulfill(order, {"MUG": 2})
     html = await shop.text(path)
     assert cells(html, "lines")[1] == ["Blue mug MUG · main", "6", "2", "3"]
-    assert 'value="ship"' not in html
+    assert ">Ship<" not in html
+    assert 'value="ship"' not in await shop.text(f"{path}&ship=1")
     await shop.client.receive({"MUG": 3})
     assert "Not enough for all" in await shop.text(path)
     await shop.client.receive({"MUG": 4})

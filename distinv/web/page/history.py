@@ -9,10 +9,11 @@ from functools import cache
 from starlette.responses import Response
 
 from distinv._util.times import DAY_END, DAY_START, UnknownZone, parse_time
-from distinv.model import Cursor, Page
+from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen, sku_filter
+from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen
 from distinv.web.page.movements import Movement, movements_of
+from distinv.web.page.search import filtered
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
 
@@ -46,14 +47,15 @@ async def table(visit: Visit) -> Table:
 
 
 def _entries(visit: Visit) -> Fetch[Movement]:
-    sku = sku_filter(visit)
     since, until = chosen_days(visit)
 
-    async def fetch(after: Cursor | None, limit: int) -> Page[Movement]:
-        page = await visit.client.ledger(
+    async def search(
+        sku: str | None, reference: str | None, after: Cursor | None, limit: int
+    ) -> Page[LedgerEntry]:
+        return await visit.client.ledger(
             sku=sku,
             location=visit.query.get("location") or None,
-            reference=visit.query.get("reference", "").strip() or None,
+            reference=reference,
             since=since,
             until=until,
             after=after,
@@ -61,6 +63,11 @@ def _entries(visit: Visit) -> Fetch[Movement]:
             newest_first=True,
             timeout=2 * READ_TIMEOUT_S,
         )
+
+    fetch_entries = filtered(visit, search)
+
+    async def fetch(after: Cursor | None, limit: int) -> Page[Movement]:
+        page = await fetch_entries(after, limit)
         movements = await movements_of(visit, page.items)
         return Page(tuple(movements), page.next, page.as_of, page.archived_to)
 

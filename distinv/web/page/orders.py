@@ -19,8 +19,8 @@ from distinv.web.page.listing import (
     page_number,
     read_all,
     read_screen,
-    sku_filter,
 )
+from distinv.web.page.search import filtered
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
 _LINES = 100
@@ -152,17 +152,18 @@ async def _read(visit: Visit) -> Reservation:
 def _reservations(visit: Visit) -> Fetch[Reservation]:
     """List open orders oldest first, as they are worked on, and all orders newest first."""
     show = _show(visit)
-    sku = sku_filter(visit)
     newest_first = show == "all"
 
-    async def fetch(after: Cursor | None, limit: int) -> Page[Reservation]:
+    async def search(
+        sku: str | None, reference: str | None, after: Cursor | None, limit: int
+    ) -> Page[Reservation]:
         pages: list[Page[Reservation]] = []
         for state in _STATES[show]:  # A query can filter by only one state.
             try:
                 page = await visit.client.list_reservations(
                     state,
                     sku=sku,
-                    reference=visit.query.get("reference", "").strip() or None,
+                    reference=reference,
                     after=after,
                     # The additional row shows whether there is another page.
                     limit=min(limit + 1, 1_000),
@@ -177,7 +178,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                 pages.append(page)
         return _merged(pages, limit, newest_first=newest_first)
 
-    return fetch
+    return filtered(visit, search)
 
 
 def _merged(pages: list[Page[Reservation]], limit: int, *, newest_first: bool) -> Page[Reservation]:

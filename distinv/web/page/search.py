@@ -1,0 +1,84 @@
+"""The search for a SKU and a reference that the visitor may have typed in another case.
+
+The servers index exact texts, and a scan of the whole ledger would be too slow. The page therefore
+looks for the stored spelling first. The typed spelling wins if it exists, because texts that differ
+only in case can name different orders or items.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from string import digits
+from typing import TypeAlias, TypeVar
+
+from distinv.model import Cursor, LedgerEntry, Page, Reservation
+from distinv.web.page.listing import Fetch, sku_filter
+from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+
+T = TypeVar("T", LedgerEntry, Reservation)
+Search: TypeAlias = Callable[[str | None, str | None, Cursor | None, int], Awaitable[Page[T]]]
+"""A `Fetch` that first takes an exact SKU and an exact reference."""
+
+_SAMPLE_ROWS = 500
+"""Number of rows at the start of a list whose references supply further spellings."""
+
+
+def filtered(visit: Visit, search: Search[T]) -> Fetch[T]:
+    """Apply the parameters `sku` and `reference` to a search. Raises FormError."""
+    typed_sku = sku_filter(visit)
+    typed_reference = visit.query.get("reference", "").strip()
+    exact: Fetch[T] | None = None
+
+    async def fetch(after: Cursor | None, limit: int) -> Page[T]:
+        nonlocal exact
+        if exact is None:
+            sku = await _stored_sku(visit, typed_sku)
+            reference = await _stored_reference(search, sku, typed_reference)
+            exact = partial(search, sku, reference)
+        return await exact(after, limit)
+
+    return fetch
+
+
+async def _stored_sku(visit: Visit, typed: str | None) -> str | None:
+    items = visit.stock.copy.items
+    if typed is None or typed in items:
+        return typed
+    folded = typed.casefold()
+    skus = [sku for sku in items if sku.casefold() == folded]
+    if not skus:
+        return typed
+    history = await visit.client.ledger(
+        sku=typed, limit=1, newest_first=True, timeout=READ_TIMEOUT_S
+    )
+    if history.items:
+        return typed  # A deleted item had exactly this SKU.
+    return min(skus)
+
+
+async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> str | None:
+    if not typed:
+        return None
+    if typed.upper() == typed.lower():
+        return typed  # A plain number has only one spelling.
+    common = [typed, typed.upper(), typed.lower(), typed.capitalize(), typed.title()]
+    # "ß" becomes "SS", which could exceed the maximum length of a reference.
+    common = [spelling for spelling in common if len(spelling) == len(typed)]
+    if found := await _first_in_use(search, sku, common):
+        return found
+    # Any "eBay-7" in the sample shows how to spell "ebay-501".
+    prefix = typed.rstrip(digits)
+    number = typed.removeprefix(prefix)
+    sample = await search(sku, None, None, _SAMPLE_ROWS)
+    prefixes = [row.reference.rstrip(digits) for row in sample if row.reference]
+    sampled = [known + number for known in prefixes if known.casefold() == prefix.casefold()]
+    return await _first_in_use(search, sku, sampled) or typed
+
+
+async def _first_in_use(search: Search[T], sku: str | None, references: list[str]) -> str | None:
+    for reference in dict.fromkeys(references):
+        page = await search(sku, reference, None, 1)
+        if page.items or page.next is not None:
+            return reference
+    return None
