@@ -2,9 +2,6 @@
 
 from django.db import models
 
-REFERENCE_PREFIX = "web-"
-"""Marks this shop's reservations. The reconciler leaves those of other sales channels alone."""
-
 
 class State(models.TextChoices):
     UNPAID = "unpaid"
@@ -16,10 +13,7 @@ class State(models.TextChoices):
 class Order(models.Model):
     number = models.TextField(primary_key=True)
     state = models.TextField(choices=State.choices, default=State.UNPAID)
-    # The basket and the reservation of the attempt that was paid.
+    # These fields describe the attempt that was paid.
+    payment = models.TextField(default="")
     basket = models.JSONField(default=dict)
-    reservation_id = models.BigIntegerField(null=True)
-
-    @property
-    def reference(self) -> str:
-        return REFERENCE_PREFIX + self.number
+    cents = models.BigIntegerField(default=0)

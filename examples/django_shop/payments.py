@@ -4,8 +4,11 @@ Like a real provider, it keeps its own records, so the shop's rollback does not 
 The card "declined" is declined, and the card "timeout" is charged without an answer.
 """
 
+import json
 import sqlite3
 from contextlib import closing
+from typing import NamedTuple
+from uuid import uuid4
 
 from django.conf import settings
 
@@ -14,23 +17,51 @@ class PaymentUnknown(Exception):
     """The provider did not answer. The request may have taken effect, or may still do so."""
 
 
-def charge(payment: str, cents: int, card: str) -> None:
+class Payment(NamedTuple):
+    id: str
+    order: str
+    basket: dict[str, int]
+    cents: int
+
+
+def create(order: str, basket: dict[str, int], cents: int) -> str:
+    """Return the id of a new payment. It exists before its charge, so `close` can prevent that."""
+    payment = f"{order}/{uuid4()}"
+    statement = "INSERT INTO payments VALUES (?, 'new', ?, ?, ?)"
+    _execute(statement, payment, cents, order, json.dumps(basket))
+    return payment
+
+
+def charge(payment: str, card: str) -> None:
     """Try to take the money. This has no effect if the payment is already charged or closed."""
     state = "declined" if card == "declined" else "paid"
-    _execute("INSERT OR IGNORE INTO payments VALUES (?, ?, ?)", payment, state, cents)
+    _execute("UPDATE payments SET state = ? WHERE id = ? AND state = 'new'", state, payment)
     if card == "timeout":
         raise PaymentUnknown(payment)
 
 
-def open_page(payment: str, cents: int) -> str:
+def open_page(payment: str) -> str:
     """Return the URL of a page on which the customer can pay until it expires or is closed."""
-    _execute("INSERT OR IGNORE INTO payments VALUES (?, 'pending', ?)", payment, cents)
+    _execute("UPDATE payments SET state = 'pending' WHERE id = ? AND state = 'new'", payment)
     return f"https://provider.example/{payment}"
 
 
-def is_pending(payment: str) -> bool:
-    """Return whether the payment has a page that is still waiting for the customer."""
-    return bool(_execute("SELECT 1 FROM payments WHERE id = ? AND state = 'pending'", payment))
+def is_pending(order: str) -> bool:
+    """Return whether the order has a page that is still waiting for the customer."""
+    return bool(_execute("SELECT 1 FROM payments WHERE number = ? AND state = 'pending'", order))
+
+
+def list_active(order: str | None = None) -> list[Payment]:
+    """Return the payments that are paid or may still be paid, of one order or of all.
+
+    The list for one order must be current, so do not take it from a search index that lags.
+    """
+    rows = _execute(
+        "SELECT id, number, basket, cents FROM payments"
+        " WHERE state IN ('new', 'pending', 'paid') AND number = coalesce(?, number)",
+        order,
+    )
+    return [Payment(key, number, json.loads(basket), cents) for key, number, basket, cents in rows]
 
 
 def close(payment: str) -> bool:
@@ -38,8 +69,10 @@ def close(payment: str) -> bool:
 
     Merely asking would not be enough, because a delayed charge could arrive after the answer.
     """
-    _execute("INSERT OR IGNORE INTO payments VALUES (?, 'cancelled', 0)", payment)
-    _execute("UPDATE payments SET state = 'cancelled' WHERE id = ? AND state = 'pending'", payment)
+    _execute(
+        "UPDATE payments SET state = 'cancelled' WHERE id = ? AND state IN ('new', 'pending')",
+        payment,
+    )
     return bool(_execute("SELECT 1 FROM payments WHERE id = ? AND state = 'paid'", payment))
 
 
@@ -50,5 +83,7 @@ def refund(payment: str) -> None:
 
 def _execute(statement: str, *values: object) -> list[tuple]:
     with closing(sqlite3.connect(settings.PAYMENTS_FILE, timeout=25)) as records, records:
-        records.execute("CREATE TABLE IF NOT EXISTS payments (id PRIMARY KEY, state, cents)")
+        records.execute(
+            "CREATE TABLE IF NOT EXISTS payments (id PRIMARY KEY, state, cents, number, basket)"
+        )
         return records.execute(statement, values).fetchall()

@@ -11,14 +11,16 @@ PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 DISTINV_CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
 DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split()
 
+# Without a limit, one stuck request would stop the reconciler at its order.
+LOCK_TIMEOUT = "25s"
+
 if name := os.environ.get("SHOP_POSTGRESQL"):
     # The driver reads PGHOST, PGPORT, PGUSER and PGPASSWORD.
     database = {
         "ENGINE": "django.db.backends.postgresql",
         "NAME": name,
         "CONN_MAX_AGE": 60,
-        # Without a limit, one stuck request would stop the reconciler at its order.
-        "OPTIONS": {"options": "-c lock_timeout=25s"},
+        "DISABLE_SERVER_SIDE_CURSORS": True,  # For PgBouncer in transaction mode.
     }
 else:
     # SQLite has one lock for all orders, so checkouts wait for each other.

@@ -40,8 +40,8 @@ def pay(request: HttpRequest, number: str) -> JsonResponse:
         return respond(order, 402)
     if order.state == State.CANCELLED:
         return respond(order, 409)
-    if order.basket != basket:  # An earlier attempt has paid for another basket.
-        return respond(order, 409)
+    if order.basket != basket or order.cents != checkout.price_of(basket):
+        return respond(order, 409)  # An earlier attempt has paid for another basket or total.
     return respond(order, 200)
 
 
@@ -58,16 +58,21 @@ def cancel(request: HttpRequest, number: str) -> JsonResponse:
 
 
 def read_form(request: HttpRequest) -> tuple[dict[str, int], str]:
-    """Return the basket and the card. The inventory validates the SKUs and quantities."""
+    """Return the basket and the card. The inventory validates the SKUs."""
     try:
         form = json.loads(request.body)
-        return dict(form["basket"]), form["card"]
+        basket = dict(form["basket"])
+        card = form["card"]
     except (ValueError, TypeError, KeyError):
         raise InvalidRequest('Send JSON such as {"basket": {"MUG": 2}, "card": "ok"}.') from None
+    if not basket or not all(type(units) is int and 0 < units < 1000 for units in basket.values()):
+        raise InvalidRequest("The basket must have at least one line, each with 1 to 999 units.")
+    return basket, card
 
 
 def respond(order: Order, status: int) -> JsonResponse:
-    return JsonResponse({"state": order.state, "basket": order.basket}, status=status)
+    body = {"state": order.state, "basket": order.basket, "cents": order.cents}
+    return JsonResponse(body, status=status)
 
 
 class ErrorResponses(MiddlewareMixin):

@@ -8,14 +8,14 @@ PRICE_CENTS = 500
 def audit_money(orders, payments):
     """Each sold order is paid once and in full, and only cancelled orders are refunded."""
     due = {}
-    for number, order in orders.items():
+    for order in orders.values():
         if order["state"] in ("paid", "shipped"):
             units = sum(order["basket"].values())
-            due[f"web-{number}/{order['reservation_id']}"] = units * PRICE_CENTS
+            due[order["payment"]] = units * PRICE_CENTS
     taken = {payment: cents for payment, state, cents in payments if state == "paid"}
     yield from differences("payment", due, taken)
     for payment, state, _ in payments:
-        number = payment.removeprefix("web-").partition("/")[0]
+        number = payment.partition("/")[0]
         if state == "refunded" and orders[number]["state"] != "cancelled":
             yield f"payment {payment} was refunded, but its order is not cancelled"
 
@@ -26,18 +26,21 @@ def audit_stock(orders, opening, inventory):
     committed = Counter()
     shipped = Counter()
     for number, order in orders.items():
-        if order["state"] == "paid":
-            expected[order["reservation_id"]] = (f"web-{number}", "committed", order["basket"])
-            committed.update(order["basket"])
-        elif order["state"] == "shipped":
-            expected[order["reservation_id"]] = (f"web-{number}", "fulfilled", order["basket"])
-            shipped.update(order["basket"])
-    found = {}
+        lines = {sku: units for sku, units in order["basket"].items() if sku in opening}
+        for sku, units in lines.items():
+            if order["state"] == "paid":
+                expected[f"checkout:web:{number}", "committed", sku] = units
+                committed[sku] += units
+            elif order["state"] == "shipped":
+                expected[f"checkout:web:{number}", "shipped", sku] = units
+                shipped[sku] += units
+    found = Counter()
     for reservation in inventory.iter_reservations():
-        if reservation.state != "released":
-            lines = reservation.fulfilled or reservation.lines
-            basket = {line.sku: line.quantity for line in lines}
-            found[reservation.id] = (reservation.reference, reservation.state, basket)
+        for line in reservation.fulfilled:
+            found[reservation.reference, "shipped", line.sku] += line.quantity
+        if reservation.state not in ("released", "fulfilled"):
+            for line in reservation.lines:
+                found[reservation.reference, reservation.state, line.sku] += line.quantity
     yield from differences("reservation", expected, found)
 
     for sku, units in opening.items():

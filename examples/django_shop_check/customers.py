@@ -22,7 +22,7 @@ PAY_FAULTS = [
 ]
 FINISH_FAULTS = [
     "rollback after the view",
-    "kill -9 after listing attempts",
+    "kill -9 after the commit",
     "kill -9 after refund",
 ]
 
@@ -106,6 +106,8 @@ class Customer:
     def _choose_basket(self):
         if self.own_item:
             return {self.own_item: 1}
+        if self._chance(0.05):
+            return {"EBOOK": 1}
         skus = self._random.sample(list(UNITS_PER_CUSTOMER), self._random.randint(1, 2))
         return {sku: self._random.randint(1, 2) for sku in skus}
 

@@ -5,6 +5,7 @@ Run as a script, this module reconciles continuously. Each fault is recorded whe
 """
 
 import fcntl
+import inspect
 import os
 import signal
 import threading
@@ -12,6 +13,7 @@ import time
 from contextlib import suppress
 
 from django.conf import settings
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django_shop import wsgi
 
 # isort: split
@@ -19,6 +21,9 @@ from django_shop import wsgi
 from django_shop import checkout, payments, views
 
 from distinv import DistinvError, OutcomeUnknown
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.sync import Checkout
 
 DELAY_S = 0.2
 fault = ""
@@ -50,17 +55,19 @@ def inject_after(owner, name, step):
     setattr(owner, name, faulty)
 
 
-def inject_delay(owner, name, error):
+def inject_delay(owner, name, step, error):
     """Let a call time out, and take effect afterwards."""
     function = getattr(owner, name)
 
     def arrive(*args, **kwargs):
         with suppress(DistinvError):
-            function(*args, **kwargs)
-            record(f"late {name}")
+            result = function(*args, **kwargs)
+            if inspect.iscoroutine(result):
+                run_now(result)
+            record(f"late {step}")
 
     def faulty(*args, **kwargs):
-        if fault != f"late {name}":
+        if fault != f"late {step}":
             return function(*args, **kwargs)
         threading.Timer(DELAY_S, arrive, args, kwargs).start()
         raise error
@@ -88,22 +95,26 @@ def application(environ, start_response):
 
 def reconcile_continuously():
     lock_order = checkout.lock_order
-    settle = checkout.settle
+    settle_payments = checkout.settle_payments
+    reconcile = Checkout.reconcile
 
     def observed_lock(number):
         mark_busy(number, "reconciler met a running request").close()
         return lock_order(number)
 
-    def observed_settle(order, attempt):
+    def observed_settle(order):
         before = order.state
-        settle(order, attempt)
+        settle_payments(order)
         if order.state != before:
             record("reconciler recovered a payment")
-        elif attempt.id != order.reservation_id:
-            record("reconciler released an orphan")
 
+    def observed_reconcile(*args, **kwargs):
+        for _ in reconcile(*args, **kwargs):
+            record("reconciler corrected the stock")
+
+    Checkout.reconcile = observed_reconcile
     checkout.lock_order = observed_lock
-    checkout.settle = observed_settle
+    checkout.settle_payments = observed_settle
     while True:
         with suppress(DistinvError):
             checkout.reconcile()
@@ -113,10 +124,13 @@ def reconcile_continuously():
 if __name__ == "__main__":
     reconcile_continuously()
 else:
-    inject_after(checkout.inventory, "reserve", "reserve")
+    inject_after(Checkout, "reserve", "reserve")
     inject_after(payments, "charge", "charge")
     inject_after(payments, "refund", "refund")
     inject_after(views, "respond", "the view")
-    inject_after(checkout, "open_attempts", "listing attempts")
-    inject_delay(checkout.inventory, "reserve", OutcomeUnknown("injected timeout"))
-    inject_delay(payments, "charge", payments.PaymentUnknown())
+    inject_after(BaseDatabaseWrapper, "commit", "the commit")
+    # Only the command is late, and not the read on which it is based.
+    inject_delay(
+        backend_of(checkout.inventory), "send", "reserve", OutcomeUnknown("injected timeout")
+    )
+    inject_delay(payments, "charge", "charge", payments.PaymentUnknown())

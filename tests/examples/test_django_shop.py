@@ -22,8 +22,10 @@ from django.core.management import CommandError, call_command
 from django.db import OperationalError, connection, connections, transaction
 from django.test import Client
 
-from distinv import InventoryStore, OutcomeUnknown
-from distinv.sync import LiveStock
+from distinv import IdempotencyKeyReused, InventoryStore, OutcomeUnknown
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.sync import Checkout, LiveStock
 from distinv.testing import MemoryCluster
 from distinv.testing.log_services import is_installed, log_service
 
@@ -32,7 +34,7 @@ with patch.dict("os.environ", DJANGO_SETTINGS_MODULE="django_shop.settings", SHO
     settings.LOGGING_CONFIG = None  # Leave the logging of other tests alone.
     django.setup()
 
-from django_shop import checkout, payments, variants, views
+from django_shop import checkout, payments, views
 from django_shop.models import Order
 from django_shop_check import __main__ as check
 from django_shop_check.audit import audit_money, audit_stock
@@ -64,7 +66,7 @@ def postgresql():
             "HOST": url.hostname,
             "PORT": url.port,
             "USER": url.username,
-            "OPTIONS": {"options": "-c lock_timeout=1"},
+            "OPTIONS": {},
         }
 
 
@@ -91,6 +93,7 @@ def store(database, tmp_path, monkeypatch):
         store.receive(OPENING)
         monkeypatch.setattr(checkout, "inventory", store)
         monkeypatch.setattr(settings, "PAYMENTS_FILE", tmp_path / "payments.sqlite3")
+        monkeypatch.setattr(settings, "LOCK_TIMEOUT", "1ms")
         yield store
         call_command("reconcile")
         assert problems(store) == []
@@ -98,7 +101,7 @@ def store(database, tmp_path, monkeypatch):
 
 def problems(store):
     orders = {order["number"]: order for order in Order.objects.values()}
-    money = payments._execute("SELECT * FROM payments")
+    money = payments._execute("SELECT id, state, cents FROM payments")
     return [*audit_money(orders, money), *audit_stock(orders, OPENING, store)]
 
 
@@ -121,7 +124,7 @@ def state(number=1):
 @contextmanager
 def after(step, action):
     """Run an action once, when the function with the name `step` has returned."""
-    owners = (checkout, payments, views, checkout.inventory)
+    owners = (Checkout, checkout, payments, views, connections["default"])
     owner = next(owner for owner in owners if hasattr(owner, step))
     function = getattr(owner, step)
     pending = [action]
@@ -187,14 +190,16 @@ def test_basket_can_change_until_it_is_paid(store):
     assert Order.objects.get().basket == {"MUG": 2}
 
 
-@pytest.mark.parametrize("basket", [7, "MUG", {}, {"MUG": -1}, {"MUG": "1"}, {"MUG": [1]}])
+@pytest.mark.parametrize(
+    "basket", [7, "MUG", {}, {"EBOOK": -1}, {"MUG": -1}, {"MUG": "1"}, {"MUG": [1]}]
+)
 def test_invalid_basket_is_rejected(store, basket):
     assert pay(basket=basket) == 400
 
 
 @pytest.mark.parametrize("error", [Killed, RuntimeError])
 @pytest.mark.parametrize("card", ["ok", "declined"])
-@pytest.mark.parametrize("step", ["reserve", "charge", "close", "respond"])
+@pytest.mark.parametrize("step", ["reserve", "create", "charge", "respond"])
 def test_own_orphan_does_not_block_a_retry(store, step, card, error):
     fail_after(step, partial(pay, card), error)
     assert not Order.objects.exists()
@@ -202,7 +207,7 @@ def test_own_orphan_does_not_block_a_retry(store, step, card, error):
     assert problems(store) == []
 
 
-@pytest.mark.parametrize(("step", "outcome"), [("reserve", "unpaid"), ("charge", "paid")])
+@pytest.mark.parametrize(("step", "outcome"), [("create", "unpaid"), ("charge", "paid")])
 def test_reconciler_finishes_for_a_killed_worker_and_a_killed_reconciler(store, step, outcome):
     fail_after(step, pay)
     assert problems(store)
@@ -227,15 +232,16 @@ def test_late_charge_cannot_pay_for_released_goods(store):
 
 
 def test_late_reserve_does_not_block_the_retry_that_it_overtakes(store):
-    arrive = time_out(store, "reserve", OutcomeUnknown)
-    with after("open_attempts", arrive):
+    arrive = time_out(backend_of(store), "send", OutcomeUnknown)
+    with after("settle_payments", lambda: run_now(arrive())):
         assert pay() == 200
 
 
-def test_late_reserve_of_a_paid_order_is_released(store):
-    arrive = time_out(store, "reserve", OutcomeUnknown)
+def test_late_reserve_of_a_paid_order_is_rejected(store):
+    arrive = time_out(backend_of(store), "send", OutcomeUnknown)
     assert pay(basket={"MUG": 1}) == 200
-    arrive()
+    with pytest.raises(IdempotencyKeyReused):
+        run_now(arrive())
 
 
 @pytest.mark.parametrize("action", ["ship", "cancel"])
@@ -247,7 +253,7 @@ def test_rollback_neither_ships_nor_refunds(store, action):
 
 @pytest.mark.parametrize(
     ("action", "step"),
-    [("ship", "open_attempts"), ("ship", "fulfill"), ("cancel", "refund"), ("cancel", "release")],
+    [("ship", "commit"), ("ship", "ship"), ("cancel", "commit"), ("cancel", "refund")],
 )
 def test_committed_decision_of_a_killed_worker_is_carried_out(store, action, step):
     pay()
@@ -277,20 +283,20 @@ def test_second_reconciler_waits_for_the_first(store):
         assert not in_another_worker(checkout.reconcile)
 
     fail_after("reserve", pay)
-    with after("open_attempts", race):
+    with after("settle_payments", race):
         assert checkout.reconcile()
 
 
 def test_reconciler_continues_after_a_failure_and_reports_it(store):
     for number in 1, 2:
         pay("timeout", {"MUG": 1}, number)
-    answers = [payments.PaymentUnknown, True]
+    answers = [payments.PaymentUnknown, True, payments.PaymentUnknown]
     with patch.object(payments, "close", side_effect=answers), pytest.raises(CommandError):
         call_command("reconcile")
     assert state(2) == "paid"
 
 
-@pytest.mark.parametrize("reference", [None, "till-1"])
+@pytest.mark.parametrize("reference", [None, "till-1", "web-1"])
 def test_reconciler_ignores_other_sales_channels(store, reference):
     other = store.reserve(LAST_UNIT, commit=True, reference=reference)
     assert checkout.reconcile()
@@ -301,16 +307,30 @@ def test_reconciler_ignores_other_sales_channels(store, reference):
 @pytest.mark.parametrize("units", [1, 2])
 def test_order_is_not_refunded_once_a_parcel_has_left(store, units):
     pay(basket={"MUG": 2})
-    store.fulfill(Order.objects.get().reservation_id, {"MUG": units})
+    store.fulfill(next(store.iter_reservations()), {"MUG": units})
     assert [post("cancel"), post("ship")] == [409, 200]
 
 
-def test_order_that_was_released_by_hand_is_not_reported_as_shipped_or_refunded(store):
+def test_order_whose_goods_were_released_by_hand_and_sold_can_only_be_cancelled(store):
     pay()
-    released = store.release(Order.objects.get().reservation_id)
-    assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 409]
-    payments.refund(checkout.payment_of(released))
-    Order.objects.filter(number="1").update(state="cancelled")
+    store.release(next(store.iter_reservations()))
+    assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 200]
+
+
+def test_retry_with_another_total_is_not_confirmed(store):
+    assert pay("timeout") == 504
+    with patch.object(checkout, "PRICE_CENTS", 4500):
+        assert pay() == 409
+    assert pay(basket=LAST_UNIT | {"EBOOK": 1}) == 409
+    assert Order.objects.get().cents == 500
+
+
+@pytest.mark.parametrize("action", ["ship", "cancel"])
+def test_payment_for_an_order_without_stock_survives_crashes(store, action):
+    fail_after("charge", partial(pay, basket={"EBOOK": 1}))
+    assert checkout.reconcile()
+    assert state() == "paid"
+    fail_after("commit", partial(post, action))
 
 
 @pytest.mark.skipif(django.VERSION < (5, 1), reason="needs transaction_mode")
@@ -334,14 +354,15 @@ def test_pages_answer_while_a_checkout_has_the_lock(store, monkeypatch):
 
 @transaction.atomic
 def open_page():
-    return variants.open_payment_page("1", LAST_UNIT)
+    return checkout.open_payment_page("1", LAST_UNIT)
 
 
 def leave_page(url, outcome):
     """End a payment page at the provider, and deliver its webhook."""
     statement = "UPDATE payments SET state = ? WHERE id = ? AND state = 'pending'"
     payments._execute(statement, outcome, urlsplit(url).path.removeprefix("/"))
-    assert checkout.reconcile_order("1")
+    checkout.status_of("1")
+    assert checkout.reconcile()
 
 
 @pytest.mark.parametrize(("outcome", "available"), [("paid", 0), ("expired", 1)])
@@ -368,24 +389,12 @@ def test_cancellation_closes_the_payment_page(store):
     leave_page(page, "paid")
 
 
-@transaction.atomic
-def pay_cart(cart, card="ok"):
-    return variants.check_out_cart("1", cart, card).state
-
-
 @pytest.mark.parametrize("card", ["ok", "declined"])
-@pytest.mark.parametrize("step", ["commit", "charge", "settle"])
+@pytest.mark.parametrize("step", ["reserve", "charge", "respond"])
 def test_cart_is_paid_once_after_a_failed_attempt(store, step, card):
-    cart = store.reserve(LAST_UNIT, reference="web-1")
-    fail_after(step, partial(pay_cart, cart, card))
-    assert [pay_cart(cart), pay_cart(cart)] == ["paid", "paid"]
-
-
-def test_cart_needs_the_reference_of_its_order(store):
-    cart = store.reserve(LAST_UNIT, reference="cart-1")
-    with pytest.raises(ValueError, match="web-1"):
-        pay_cart(cart)
-    store.release(cart)
+    store.reserve(LAST_UNIT, reference=checkout.stock().reference(1))
+    fail_after(step, partial(pay, card))
+    assert [pay(), pay()] == [200, 200]
 
 
 @pytest.mark.slow
