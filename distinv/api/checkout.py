@@ -32,6 +32,8 @@ from distinv.api.history.reading import read_command
 from distinv.api.order_stock import Basket, Operations, OrderStock, basket_of
 from distinv.errors import (
     IdempotencyKeyReused,
+    InsufficientStock,
+    InvalidLocation,
     InvalidRequest,
     OutcomeUnknown,
     Rejected,
@@ -123,6 +125,10 @@ class CheckoutSteps:
             if missing := stock.missing(basket):
                 await self._apply(stock, self._reservation(stock, missing, keep=0))
                 continue
+            if merger := stock.merge_before_parcel(basket):
+                with suppress(InsufficientStock, InvalidLocation):  # The parcel has left anyway.
+                    await self._apply(stock, merger)
+                    continue
             shipments = stock.fulfill(basket)
             if not shipments or await self._apply(stock, shipments):
                 return
@@ -206,7 +212,7 @@ class CheckoutSteps:
                     return True
             if await self._has_changed(stock):
                 return False
-            key += "+"  # The key has outlived its reservation, which was archived.
+            key += "+"  # The key has outlived its reservation, as it may after a salvage.
 
     async def _has_changed(self, stock: OrderStock) -> bool:
         return await self._list(reference=stock.reference) != stock.reservations

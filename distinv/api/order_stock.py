@@ -123,6 +123,19 @@ class OrderStock:
                 operations.append(calls.fulfill(reservation, part))
         return operations
 
+    def merge_before_parcel(self, basket: Basket) -> Operations:
+        """Return operations that merge the reservations, if shipping a basket leaves units open.
+
+        A reservation that ends before its order could be archived, along with its shipped units.
+        The merger is rejected as a whole if a backorder is waiting for the units.
+        """
+        committed = [reservation for reservation in self.open if reservation.state == "committed"]
+        if len(committed) < 2 or not self.keep_only(basket):
+            return []
+        lines = [line for reservation in committed for line in reservation.lines]
+        first, *others = committed
+        return [*map(calls.release, others), calls.amend(first, lines)]
+
     def _shipped(self) -> Basket:
         return tuple(line for reservation in self.reservations for line in reservation.fulfilled)
 

@@ -20,6 +20,9 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
+from distinv.api.order_stock import OrderStock
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 from distinv.sync import Checkout
 from distinv.testing import MemoryCluster, jumping_clock
 
@@ -230,6 +233,48 @@ def test_order_can_be_moved_to_the_checkout_once(store, checkout):
         store.execute(move)
     checkout.ship(1, {"MUG": 2})
     assert mugs(store) == (3, 0)
+
+
+def archive(store, clock):
+    clock.minutes += 30 * 24 * 60
+    record = store.machine.last_record(store.seq)
+    store.execute([calls.Call((Archive(record.seq, fingerprint(record), 0),), None, print)])
+
+
+def test_ship_remembers_an_archived_parcel_of_an_order_that_has_grown(store, checkout, clock):
+    checkout.reserve(1, {"MUG": 1})
+    checkout.reserve(1, {"MUG": 2})
+    checkout.ship(1, {"MUG": 1})
+    archive(store, clock)
+    checkout.ship(1, {"MUG": 2})
+    assert mugs(store) == (3, 0)
+
+
+def test_backorder_does_not_stop_a_parcel_of_an_order_that_has_grown(store, checkout):
+    checkout.reserve(1, {"MUG": 1})
+    checkout.reserve(1, {"MUG": 2})
+    store.backorder({"MUG": 9})
+    checkout.ship(1, {"MUG": 1})
+    assert mugs(store) == (4, 1)
+
+
+def test_reserve_skips_a_key_that_has_no_reservation(store, checkout):
+    store.receive(VASE, idempotency_key=OrderStock(checkout.reference(1), (), ()).next_key)
+    checkout.reserve(1, {"MUG": 1})
+    assert mugs(store) == (5, 1)
+
+
+def test_checkout_works_after_an_archive(store, checkout, clock):
+    for number in 1, 2, 3:
+        checkout.reserve(number, {"MUG": 1})
+    checkout.ship(1, {"MUG": 1})
+    checkout.cancel(2)
+    archive(store, clock)
+    with pytest.raises(UnknownReservation):
+        checkout.ship(1, {"MUG": 1})
+    checkout.reserve(2, {"MUG": 1})
+    assert checkout.reconcile(cancelled) == ["3"]
+    assert mugs(store) == (4, 1)
 
 
 def test_checkout_refuses_invalid_arguments(store, checkout):
