@@ -13,6 +13,8 @@ may die at any point, and a command that timed out may arrive at any later time.
    choose locations nor leave a safety stock.
 5. The reference names the owner: `checkout:<shop>:<order>`, where the shop has no colon. Unlike a
    note or a key, the reference lasts as long as the reservation. No other reservation is touched.
+6. While an order waits for a shipment, its shipped units are recorded in open reservations. An
+   ended one can be archived, and its units would then be shipped again.
 """
 
 from __future__ import annotations
@@ -32,8 +34,6 @@ from distinv.api.history.reading import read_command
 from distinv.api.order_stock import Basket, Operations, OrderStock, basket_of
 from distinv.errors import (
     IdempotencyKeyReused,
-    InsufficientStock,
-    InvalidLocation,
     InvalidRequest,
     OutcomeUnknown,
     Rejected,
@@ -126,9 +126,8 @@ class CheckoutSteps:
                 await self._apply(stock, self._reservation(stock, missing, keep=0))
                 continue
             if merger := stock.merge_before_parcel(basket):
-                with suppress(InsufficientStock, InvalidLocation):  # The parcel has left anyway.
-                    await self._apply(stock, merger)
-                    continue
+                await self._apply(stock, merger)  # Invariant 6.
+                continue
             shipments = stock.fulfill(basket)
             if not shipments or await self._apply(stock, shipments):
                 return
@@ -180,6 +179,8 @@ class CheckoutSteps:
         operations = stock.keep_only(basket)
         if missing := stock.missing(basket):
             operations += self._reservation(stock, missing, keep)  # Invariant 4.
+        if operations:
+            stock.check_keeps_parcels(basket)  # Invariant 6.
         return operations
 
     def _reservation(self, stock: OrderStock, lines: Basket, keep: int) -> Operations:

@@ -92,6 +92,20 @@ class OrderStock:
                 state="fulfilled",
             )
 
+    def check_keeps_parcels(self, basket: Basket) -> None:
+        """Reject a basket whose open units would outlive the record of the shipped ones."""
+        demand = self._unshipped(basket)
+        if not demand.rest():
+            return
+        staying = [reservation for reservation in self.open if demand.take(reservation.lines)]
+        for reservation in self.reservations:
+            if reservation.fulfilled and reservation not in staying:
+                raise ReservationClosed(
+                    f"All earlier goods of {self.reference} would be shipped or cancelled, which "
+                    "ends the order. Use a new order number for the other goods.",
+                    state="fulfilled",
+                )
+
     def missing(self, basket: Basket) -> Basket:
         """Return the part of a basket that is neither shipped nor reserved."""
         demand = self._unshipped(basket)
@@ -124,7 +138,7 @@ class OrderStock:
         return operations
 
     def merge_before_parcel(self, basket: Basket) -> Operations:
-        """Return operations that merge the reservations, if shipping a basket leaves units open.
+        """Return operations that merge the reservations, if a parcel would end only some of them.
 
         A reservation that ends before its order could be archived, along with its shipped units.
         The merger is rejected as a whole if a backorder is waiting for the units.
@@ -132,6 +146,9 @@ class OrderStock:
         committed = [reservation for reservation in self.open if reservation.state == "committed"]
         if len(committed) < 2 or not self.keep_only(basket):
             return []
+        demand = self._unshipped(basket)
+        if all(demand.take(reservation.lines) != reservation.lines for reservation in self.open):
+            return []  # No reservation ends.
         lines = [line for reservation in committed for line in reservation.lines]
         first, *others = committed
         return [*map(calls.release, others), calls.amend(first, lines)]

@@ -48,7 +48,8 @@ class Checkout:
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.
                 The error lists the additional quantities.
-            ReservationClosed: The lines lack units that are already shipped.
+            ReservationClosed: The lines lack units that are already shipped, or they add goods
+                to a shipped order of which nothing else stays reserved.
             UnknownItem: An item does not exist.
         """
         await self._steps.reserve(order, lines)
@@ -71,6 +72,8 @@ class Checkout:
 
         Raises:
             InsufficientStock: Some units are neither reserved nor available, so none were shipped.
+                This also delays a partial shipment of an order that has grown, for as long as
+                backorders wait for the added goods. The units stay reserved meanwhile.
             UnknownReservation: The order was never reserved, or has been archived.
         """
         await self._steps.ship(order, lines)

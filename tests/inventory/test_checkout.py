@@ -250,12 +250,24 @@ def test_ship_remembers_an_archived_parcel_of_an_order_that_has_grown(store, che
     assert mugs(store) == (3, 0)
 
 
-def test_backorder_does_not_stop_a_parcel_of_an_order_that_has_grown(store, checkout):
+def test_parcel_that_an_archive_could_lose_waits_for_the_rest(store, checkout, clock):
     checkout.reserve(1, {"MUG": 1})
     checkout.reserve(1, {"MUG": 2})
     store.backorder({"MUG": 9})
+    with pytest.raises(InsufficientStock):
+        checkout.ship(1, {"MUG": 1})
+    archive(store, clock)
+    checkout.ship(1, {"MUG": 2})
+    assert mugs(store) == (3, 0)
+
+
+@pytest.mark.parametrize("reserved", [1, 2])
+def test_order_cannot_outlive_the_record_of_its_parcel(store, checkout, reserved):
+    checkout.reserve(1, {"MUG": reserved})
     checkout.ship(1, {"MUG": 1})
-    assert mugs(store) == (4, 1)
+    with pytest.raises(ReservationClosed, match="new order number"):
+        checkout.reserve(1, {"MUG": 1, **VASE})
+    assert mugs(store) == (4, reserved - 1)
 
 
 def test_reserve_skips_a_key_that_has_no_reservation(store, checkout):
