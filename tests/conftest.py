@@ -22,6 +22,7 @@ settings.register_profile(
 settings.load_profile("same-every-time")
 
 sys.addaudithook(loopback_guard.audit)
+os.environ.pop("DISTINV_SERVERS", None)
 
 # Without cached bytecode, each of several hundred child processes would recompile the package.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

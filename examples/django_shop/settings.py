@@ -9,7 +9,7 @@ DATA_DIR = Path(os.environ.get("SHOP_DATA", "."))
 PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 
 DISTINV_CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
-DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split()
+DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split() or None
 
 # Without a limit, one stuck request would stop the reconciler at its order.
 LOCK_TIMEOUT = "25s"
