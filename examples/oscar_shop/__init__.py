@@ -1,0 +1,1 @@
+"""A minimal django-oscar project whose stock is kept by distinv."""
