@@ -13,7 +13,7 @@ from distinv.errors import InvalidRequest, UnknownLocation
 from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, QueryRouting, require_all
 from distinv.inventory.protocol.hashes import digest_of
-from distinv.inventory.protocol.outcomes import LocationRow
+from distinv.inventory.protocol.outcomes import ItemRow, LevelRow, LocationRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.partitions.finishing import ORDER
@@ -100,7 +100,7 @@ def _split_pins(query: q.PastLevelListQuery, count: int) -> Parts:
 async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
     """Query one partition, and remove distinv's internal items and reservations from the result."""
     found = await requests.answer(number, query)
-    if isinstance(query, q.ItemListQuery):
+    if isinstance(found, q.Items):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
     if isinstance(query, q.ReservationsQuery):
         rows = list(found.reservations)
@@ -163,8 +163,24 @@ async def _past_levels(
     found = [by_number[number] for number in parts]
     merged = _merge_pages(found, query.listing.limit, "levels", "sku", "location")
     pins = tuple(page.pins[0] for page in found)
-    items = tuple(item for page in found for item in page.items)
+    items = _past_items(by_number, merged.rows, query.listing.prefix)
     return q.PastLevels(NO_SEQ, merged.rows, merged.next, pins, items)
+
+
+def _past_items(
+    pages: dict[int, q.PastLevels], levels: Sequence[LevelRow], prefix: str
+) -> tuple[ItemRow, ...]:
+    """Return the items of the listed levels, and the item whose SKU is the prefix."""
+    wanted = {prefix, *(level.sku for level in levels)} - {LAYOUT_SKU}
+    items: dict[str, ItemRow] = {}
+    for number, page in pages.items():
+        for item in page.items:
+            if item.sku not in wanted:
+                continue
+            # Every partition has a row for the prefix, but only its owner knows the unit.
+            if item.sku not in items or partition_number(item.sku, len(pages)) == number:
+                items[item.sku] = item
+    return tuple(items[sku] for sku in sorted(items))
 
 
 async def _low_stock(requests: Requests, query: q.LowStockQuery, parts: Parts) -> q.LowStocks:
@@ -185,16 +201,21 @@ async def _latest_counts(
     requests: Requests, query: q.LatestCountsQuery, parts: Parts
 ) -> q.LatestCounts:
     found = await _query_each(requests, parts)
-    return q.LatestCounts(NO_SEQ, tuple(row for result in found for row in result.rows))
+    rows = {(row.sku, row.location): row for result in found for row in result.rows}
+    keys = dict.fromkeys(query.keys)
+    return q.LatestCounts(NO_SEQ, tuple(rows[key] for key in keys if key in rows))
 
 
 async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts) -> q.Unknown:
     found = await _query_each(requests, parts)
+    unknown = {sku for result in found for sku in result.skus}
+    discontinued = {sku for result in found for sku in result.discontinued}
+    locations = {name for result in found for name in result.locations}
     return q.Unknown(
         NO_SEQ,
-        tuple(sku for result in found for sku in result.skus),
-        tuple(sku for result in found for sku in result.discontinued),
-        tuple(name for result in found for name in result.locations),
+        tuple(sku for sku in query.skus if sku in unknown),
+        tuple(sku for sku in query.skus if sku in discontinued),
+        tuple(name for name in query.locations if name in locations),
     )
 
 
