@@ -88,7 +88,11 @@ class Follower:
 
     def call_election(self) -> None:
         """Call an election immediately, because there is no leader to wait for."""
-        self._suspect_at = self._node.now
+        node = self._node
+        self._suspect_at = node.now
+        # The watchdog may have expired during the bootstrap, and would overrule the election.
+        earliest = node.now + node.with_writes_us(node.timing.watchdog_us, 1)
+        node.campaigns.campaign_at = max(self._campaign_at, earliest)
 
     # --- messages from the leader -------------------------------------------------------------
 

@@ -11,7 +11,9 @@ from support.sweeps import sweep
 
 from distinv.core import events
 from distinv.core.events import ServerState
+from distinv.election.api import Nominate
 from distinv.entry import NO_BALLOT, Ballot, NodeId, VoterSet
+from distinv.testing.simulator.hostile import Silent
 from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply, Heartbeat, Join
 from distinv.wire.shared_limits import Limit
 
@@ -45,6 +47,19 @@ def test_bootstrap_works_in_any_start_order(order: tuple[int, ...], gap_ms: int)
         cluster.run(gap_ms)
     cluster.settle()
     assert len(clusters(cluster)) == 1
+
+
+@pytest.mark.parametrize("preferred", [1, 2, 3])
+def test_election_chooses_the_first_leader_after_a_long_bootstrap(preferred: NodeId) -> None:
+    class Prefers(Silent):
+        def on_suspect(self, leader: NodeId | None, now: int) -> list[Nominate]:
+            return [Nominate(preferred)]
+
+    cluster = CoreCluster(3, bootstrapped=False, election=Prefers)
+    cluster[3].crash(cluster[3].pending_writes)
+    cluster.run(5_000)
+    cluster[3].start()
+    assert cluster.settle() is cluster[preferred]
 
 
 def test_founder_learns_from_a_beacon_that_its_accepted_proposal_was_chosen() -> None:
