@@ -50,6 +50,8 @@ class ElectionAdapter:
         self._last_error = ""
         """The last plugin error that was logged."""
         self._last_error_at = -timing.alarm_us
+        self._deadline_error: Exception | None = None
+        """An error from `deadline`, which cannot log. The next event logs it."""
         self._sends_left = _SENDS_MAX
         self._sends_until = 0
         self._out: list[Effect] = []
@@ -60,6 +62,7 @@ class ElectionAdapter:
 
     def replace(self, label: str, election: Election, now: int) -> None:
         """Continue with another plugin, and tell it who the voters are."""
+        self._log_deadline_error(now)
         self.label, self.election, self.failure = label, election, ""
         self.on_members(self.members, now)
 
@@ -70,7 +73,8 @@ class ElectionAdapter:
     def deadline(self) -> int | None:
         try:
             return self._due()
-        except Exception:  # `on_deadline` logs the error.
+        except Exception as error:  # A plugin can raise anything.
+            self._deadline_error = error
             return None
 
     def _due(self) -> int | None:
@@ -99,6 +103,7 @@ class ElectionAdapter:
         self._call(lambda: self.election.on_members(self.members, now), now)
 
     def on_deadline(self, now: int) -> None:
+        self._log_deadline_error(now)
         try:
             due = self._due()
         except Exception as error:  # A plugin can raise anything.
@@ -109,6 +114,7 @@ class ElectionAdapter:
             self._call(lambda: self.election.on_deadline(now), now)
 
     def _call(self, call: Callable[[], Iterable[ElectionAction]], now: int) -> None:
+        self._log_deadline_error(now)
         self.was_called = True
         try:
             for count, action in enumerate(call()):
@@ -119,6 +125,11 @@ class ElectionAdapter:
                 self._act(action, now)
         except Exception as error:  # A plugin can raise anything.
             self._log_error(error, now)
+
+    def _log_deadline_error(self, now: int) -> None:
+        if self._deadline_error is not None:
+            self._log_error(self._deadline_error, now)
+            self._deadline_error = None
 
     def _log_error(self, error: Exception, now: int) -> None:
         """Log a plugin error at a limited rate, since a bug usually recurs on every call."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Container, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv.config import Limits, Timing
 from distinv.core.bootstrap import Bootstrap
@@ -57,6 +57,13 @@ class Startup:
     """
     former_ids: tuple[NodeId, ...] = ()
     """The ids that this server has given up."""
+    log: Log = field(init=False)
+    """The sequencer's log. The election is created before the sequencer, and reads names here."""
+
+    @log.default
+    def _recover_log(self) -> Log:
+        recovered = self.recovered
+        return Log(recovered.entries, cache_bytes=self.limits.log_cache_bytes, base=recovered.base)
 
 
 class LimitOptions(NamedTuple):
@@ -114,7 +121,7 @@ class Sequencer(ABC):
         self.now = now = startup.now
         self.protocol = startup.speaks[1]
         """The newest protocol version that this server supports."""
-        self.log = Log(recovered.entries, cache_bytes=limits.log_cache_bytes, base=recovered.base)
+        self.log = startup.log
         self._has_client_data = startup.has_client_data
         self.membership = Membership(self.log)
         self.durability = Durability(self.log.last_index, self.dead_disk_us)

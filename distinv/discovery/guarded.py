@@ -12,6 +12,7 @@ from typing import Any
 
 import anyio
 
+from distinv._util.exception_reports import report_if_unexpected
 from distinv.config import SECOND, Config
 from distinv.discovery.api import Discovery, Refreshing
 from distinv.transport.api import Address, Datagram
@@ -80,6 +81,8 @@ class GuardedDiscovery:
             await anyio.sleep(self._refresh_s)
 
     def _failed(self, method: str, error: Exception) -> None:
+        if not isinstance(error, anyio.BrokenResourceError | anyio.ClosedResourceError):
+            report_if_unexpected(error)
         self.failures[method] = f"failed in {method}(): {type(error).__name__}"
         now = time.monotonic()
         if now >= self._next_log_at.get(method, now):

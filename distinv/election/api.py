@@ -15,11 +15,11 @@ method must not change any state. If it is missing or fails, the log shows the b
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Protocol, TypeAlias
 
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv.config import Timing
 from distinv.entry import Ballot, NodeId
@@ -40,12 +40,19 @@ class SendElection:
 class Nominate:
     """Action: ask `node` to campaign. The local server starts a campaign; any other server is sent
     a hint.
+
+    `node` must be among the voters of the latest `on_members` call. A server ignores any other
+    nomination, and the conformance suite rejects it.
     """
 
     node: NodeId
 
 
 ElectionAction: TypeAlias = SendElection | Nominate
+
+
+def _format_id(node: NodeId) -> str:
+    return f"{node:016x}"
 
 
 @frozen
@@ -55,6 +62,12 @@ class ElectionContext:
     self_id: NodeId
     random: Random
     timing: Timing
+    name_of: Callable[[NodeId], str] = field(default=_format_id, kw_only=True)
+    """Returns the name of a voter or of this server, and the hexadecimal id of an unknown server.
+
+    A voter's name comes from the log, and is known by the time that `on_members` lists the voter.
+    Names need not be unique.
+    """
 
 
 class Election(Protocol):

@@ -19,6 +19,7 @@ import pluggy
 from attrs import evolve, frozen
 
 from distinv._util.blame import blaming
+from distinv._util.exception_reports import report_exception
 from distinv.errors import PluginError
 from distinv.plugins import builtin, hookspecs
 from distinv.plugins.checks import check_factory, checked
@@ -104,6 +105,7 @@ class Plugins:
         self._registered: list[object] = [builtin]
         self._offers: list[_Offer] = []
         self._problems: list[str] = []
+        self._load_errors: list[PluginError] = []
         self._collected: dict[str, dict[str, _Offer]] = {}
         given = tuple(plugins)
         if installed:
@@ -119,6 +121,11 @@ class Plugins:
     def problems(self) -> tuple[str, ...]:
         """Return a message for each installed plugin, or name of one, that was left out."""
         return tuple(self._problems)
+
+    def report_load_errors(self) -> None:
+        """Show a trial why plugins were left out, after it has selected an unknown name."""
+        for error in self._load_errors:
+            report_exception(error)
 
     def election(self, choice: str | ElectionFactory) -> ElectionFactory:
         """Return the election factory with this name, or `choice` itself if it is a factory.
@@ -220,6 +227,7 @@ class Plugins:
             choices = ", ".join(sorted(found))
             text = f"unknown {kind} {choice!r}; choose one of: {choices}"
             # The names of a plugin that cannot be loaded are unknown, so any may be the cause.
+            self.report_load_errors()
             raise PluginError(". Note: ".join([text, *self._problems]))
         return cast("_Factory", found[choice].factory)
 
@@ -241,6 +249,7 @@ class Plugins:
                 plugin = _load(entry)
                 self._register(plugin, origin, is_optional=plugin not in given)
             except PluginError as error:
+                self._load_errors.append(error)
                 self._problems.append(f"{error}; the plugin is disabled, so fix or uninstall it")
 
     def _register(self, plugin: object, origin: Origin, *, is_optional: bool) -> None:
@@ -370,6 +379,8 @@ def _call_hook(
         answer: Any = implementation.function()
         pairs = list(answer.items() if isinstance(answer, Mapping) else answer)
     except (Exception, SystemExit) as error:
+        if kind == "observer":  # Observers are in use without being selected.
+            report_exception(error)
         raise PluginError(f"{hook} of {origin} failed: {_one_line(error)}") from error
     for pair in pairs:
         _check(pair, hook, origin)

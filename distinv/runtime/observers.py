@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import frozen
 
 from distinv._util.deprecation import deprecated_aliases, renamed_members
+from distinv._util.exception_reports import report_exception
 from distinv.core.events import LeaderChanged, LogMessage
 from distinv.errors import DistinvError, PluginError
 from distinv.plugins.checks import checked
@@ -179,6 +180,7 @@ class ObserverGroup:
             try:
                 self._observers.append((name, _start_observer(name, factory, context)))
             except PluginError as error:
+                report_exception(error)
                 if name not in optional:
                     raise
                 self.failures.append(str(error))
@@ -191,10 +193,17 @@ class ObserverGroup:
 
     def log_error(self, text: str, error: Exception) -> None:
         """Log a plugin failure as an error, with its traceback."""
-        self.emit((LogMessage("error", f"{text}: {error!r}", error),))
+        # The caller knows which exceptions to expect, so it decides whether to report this one.
+        self._deliver((LogMessage("error", f"{text}: {error!r}", error),))
 
     def emit(self, events: Sequence[object]) -> None:
         """Deliver the events of one turn, in order."""
+        for event in events:
+            if isinstance(event, LogMessage) and event.error is not None:
+                report_exception(event.error)
+        self._deliver(events)
+
+    def _deliver(self, events: Sequence[object]) -> None:
         for event in events:
             if isinstance(event, LogMessage):
                 level, name = _LEVELS[event.level], self._server_name
@@ -204,6 +213,7 @@ class ObserverGroup:
             try:
                 observer.on_events(events)
             except Exception as error:
+                report_exception(error)
                 self._observers.remove((name, observer))
                 self.attentive = bool(self._observers)
                 text = f"the observer {name} failed and has been disabled"

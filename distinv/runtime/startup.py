@@ -19,6 +19,7 @@ from attrs import define, field
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv._util.eventloop import close_shielded
+from distinv._util.exception_reports import report_if_unexpected
 from distinv._util.hosts import format_address
 from distinv.config import SECOND
 from distinv.discovery.api import Discovery, DiscoveryContext
@@ -144,6 +145,7 @@ class RuntimeContext:
         try:
             return self.transport.join_group(self._group())
         except Exception as problem:  # A switch makes all servers join at once, so none may stop.
+            report_if_unexpected(problem)
             self.plan.observer_group.log(
                 f"{problem}; this server will receive messages by unicast instead", "warning"
             )

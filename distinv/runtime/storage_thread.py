@@ -17,6 +17,7 @@ from time import monotonic
 from typing import Protocol
 
 from distinv._util.eventloop import SocketReader
+from distinv._util.exception_reports import report_if_unexpected
 from distinv.errors import StorageError
 from distinv.storage.api import Record
 
@@ -179,6 +180,7 @@ def _as_failure(error: Exception) -> StorageError:
     """Wrap any error as StorageError, so that a faulty plugin stops the server cleanly."""
     if isinstance(error, StorageError):
         return error
+    report_if_unexpected(error)
     failure = StorageError(f"the storage failed: {error!r}")
     failure.__cause__ = error
     return failure

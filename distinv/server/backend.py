@@ -8,10 +8,11 @@ from attrs import frozen
 
 from distinv.core.node import Node
 from distinv.core.sequencer import Sequencer, Startup
-from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.election.api import ElectionFactory
 from distinv.server.admin.control import Control
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Settings, plugin_random
+from distinv.server.election_context import election_context
 from distinv.server.peers.handler import Peers
 
 
@@ -33,7 +34,10 @@ def consensus_backend(settings: Settings, election: ElectionFactory, joins: int)
     """Return the backend for servers that replicate the log among themselves."""
 
     def make_node(startup: Startup) -> Node:
-        context = ElectionContext(startup.self_id, plugin_random(startup.random), startup.timing)
+        random = plugin_random(startup.random)
+        context = election_context(
+            startup.self_id, settings.server_name, startup.log, random, startup.timing
+        )
         return Node(
             startup,
             expect=settings.expect,

@@ -10,7 +10,6 @@ carries the time of its step, by which the logs of the servers on one machine ca
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
@@ -54,6 +53,7 @@ class ElectionTrace:
         self._line_count = 0
         self._last_line: LogMessage | None = None
         self._last_description = ""
+        self._has_logged_error = False
 
     def handlers(self) -> _Handlers:
         """Return the effect handlers that replace the given ones."""
@@ -99,6 +99,11 @@ class ElectionTrace:
         if self._line_count == LINES_MAX:
             lines.append(self._line("omitting further election messages until the leader changes"))
 
+    def _log_error(self, error: Exception) -> None:
+        if not self._has_logged_error:
+            self._has_logged_error = True
+            self._lines.append(LogMessage("debug", "describe_message() failed", error))
+
     def _line(self, text: str) -> LogMessage:
         return LogMessage("debug", text, election_ns=self._clock_ns())
 
@@ -107,7 +112,7 @@ class ElectionTrace:
         match message:
             case ElectionMessage():
                 election = self._node.running_election()
-                return describe_body(election, message.body, self._node.name_of)
+                return describe_body(election, message.body, self._node.name_of, self._log_error)
             case NominateHint():
                 return "a nomination"
             case PreVote():
@@ -125,11 +130,19 @@ class ElectionTrace:
         return ""
 
 
-def describe_body(election: Any, body: bytes, name_of: Callable[[NodeId], str]) -> str:
+def describe_body(
+    election: Any,
+    body: bytes,
+    name_of: Callable[[NodeId], str],
+    on_error: Callable[[Exception], None] = lambda error: None,
+) -> str:
     """Return an election plugin's description of its message, or else the bytes."""
     description = None
-    with suppress(Exception):  # The method is optional, and a plugin can raise anything.
-        description = election.describe_message(body, name_of)
+    try:
+        if hasattr(election, "describe_message"):
+            description = election.describe_message(body, name_of)
+    except Exception as error:  # A plugin can raise anything.
+        on_error(error)
     if not (isinstance(description, str) and description and description.isprintable()):
         description = repr(body)
     if len(description) > _DESCRIPTION_CHARS_MAX:

@@ -17,6 +17,7 @@ from attrs import evolve
 
 from distinv._util.blame import blaming
 from distinv._util.eventloop import Detached, close_shielded
+from distinv._util.exception_reports import report_if_unexpected, reporting_unexpected
 from distinv.transport.api import (
     Address,
     Datagram,
@@ -82,6 +83,7 @@ class _Host:
                 self.tasks.cancel_scope.cancel()
         except Exception as error:
             LOGGER.error("a background task of the transport plugin failed", exc_info=error)
+            report_if_unexpected(error)
             self.failure = error
             while isinstance(self.failure, ExceptionGroup):
                 self.failure = self.failure.exceptions[0]
@@ -124,13 +126,21 @@ class _HostedTransport:
         return self._plugin.payload_bytes
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
-        self._plugin.send(datagrams)
+        try:
+            self._plugin.send(datagrams)
+        except Exception as error:
+            report_if_unexpected(error)
+            raise
 
     async def receive(self) -> list[Datagram]:
         try:
             return await self._plugin.receive()
-        except Exception:
+        except anyio.ClosedResourceError:
             if self._host.failure is None:
+                raise
+        except Exception as error:
+            if self._host.failure is None:
+                report_if_unexpected(error)
                 raise
         raise self._host.failure
 
@@ -138,7 +148,8 @@ class _HostedTransport:
         return borrow_socket(self._plugin, address)
 
     async def probe(self, address: Address) -> bool:
-        return await self._plugin.probe(address)
+        with reporting_unexpected():
+            return await self._plugin.probe(address)
 
     async def aclose(self) -> None:
         await self._plugin.aclose()

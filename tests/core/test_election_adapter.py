@@ -178,6 +178,15 @@ def test_invalid_plugin_deadline_is_ignored_and_logged(due: Callable[[], Any]) -
     assert logged.error is not None
 
 
+def test_deadline_error_is_logged_even_if_it_does_not_recur() -> None:
+    found, script = election_adapter(nothing, lambda: 1 / 0)
+    assert found.deadline() is None
+    script.due = lambda: None
+    found.on_suspect(None, 0)
+    (logged,) = found.take_effects()
+    assert isinstance(logged.error, ZeroDivisionError)
+
+
 def test_deadline_calls_are_rate_limited() -> None:
     found, script = election_adapter(nothing, lambda: 0)
     now = 10**9

@@ -23,6 +23,7 @@ EXAMPLES = ROOT / "examples"
 PROGRAMS = ["node", "async_till", "blocking_till", "watcher", "checkout"]
 PLUGINS = {
     "lowest_id_election": "somebody_alive and 5-0.1",
+    "big_machine_election": "somebody_alive and 5-0.1",
     "zlib_multicast": "any_size or garbage_does_no_harm",
     "mdns_discovery": "client_is_heard and trio",
     "unix_transport": "asyncio and (intact or closing or explicit_port)",

@@ -33,6 +33,7 @@ from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.serving.web import require_web
 from distinv.cli.trials.demo_election import read_election
+from distinv.cli.trials.tracebacks import print_tracebacks, tracebacks_on_error
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, LogUnavailable
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
     from distinv.testing.log_services import LogService
     from distinv.testing.processes import ServerProcesses, ServerStatus
+    from distinv.testing.tracebacks import Tracebacks
 
 _ITEMS = {
     "85123A": "Hanging heart holder",
@@ -120,13 +122,21 @@ def run(options: argparse.Namespace) -> int:
         require_web()
     # The HTTP server cannot run on trio. The servers still use the chosen backend.
     backend = "asyncio" if options.web else options.backend
-    return run_on(backend, partial(_run_scenario, options, narrate), use_selector=True)
+    with tracebacks_on_error() as tracebacks:
+        scenario = partial(_run_scenario, options, narrate, tracebacks)
+        status = run_on(backend, scenario, use_selector=True)
+        if unreported := tracebacks.take():
+            print_tracebacks(unreported)
+            return REJECTED
+    return status
 
 
 # --- scenario ---------------------------------------------------------------------------------
 
 
-async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None]) -> int:
+async def _run_scenario(
+    options: argparse.Namespace, say: Callable[[str], None], tracebacks: Tracebacks
+) -> int:
     from distinv.cli.trials import demo_shop
     from distinv.testing.processes import ServerProcesses
 
@@ -137,6 +147,7 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
         loss=options.loss,
         seed=options.seed,
         transport=options.transport,
+        program=("-m", "distinv.testing.trial_server"),
         log_level="debug",  # For `read_election`.
         arguments=("--log-format", "json"),
     )
@@ -163,6 +174,9 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
         say("all orders are processed; waiting for every server to catch up")
         statuses = await servers.wait_converged()
         problems = await workload.verify(statuses)
+        if not options.stay:
+            await servers.stop()  # A plugin can also fail while it is closed.
+        problems += tracebacks.take()
         kills = sum(server.kills for server in servers.servers)
         report = workload.report(statuses, problems) | {
             "leader_kills": kills,
@@ -429,6 +443,6 @@ def _print_report(report: dict[str, Any]) -> None:
         f"{report['write_gap_ms_max']:.0f} ms"
     )
     for problem in report["problems"]:
-        say(f"WRONG: {problem}")
+        say(*f"WRONG: {problem}".splitlines())
     if not report["problems"]:
         say("verdict ok: nothing lost, nothing sold twice, all servers agree")

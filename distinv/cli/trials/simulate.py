@@ -8,6 +8,7 @@ from pathlib import Path
 
 from distinv.cli.options import Commands, add_json, count
 from distinv.cli.output import say
+from distinv.cli.trials.tracebacks import tracebacks_on_error
 from distinv.errors import ConfigError
 
 
@@ -89,6 +90,11 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    with tracebacks_on_error():
+        return _run(options)
+
+
+def _run(options: argparse.Namespace) -> int:
     from distinv.testing.simulator.injected_bugs import CANARY
 
     if options.schedule == "list":

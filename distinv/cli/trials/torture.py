@@ -24,6 +24,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REJECTED
+from distinv.cli.trials.tracebacks import tracebacks_on_error
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -161,7 +162,8 @@ def run(options: argparse.Namespace) -> int:
     from distinv.testing.torture.report import campaign_report, describe_campaign
 
     settings = _settings(options)
-    outcome = run_campaign(settings, partial(run_on, options.backend), _narrate)
+    with tracebacks_on_error():
+        outcome = run_campaign(settings, partial(run_on, options.backend), _narrate)
     if sys.stderr.isatty():
         say("", to=sys.stderr)  # End the progress line of `_narrate`.
     if options.json:

@@ -201,7 +201,10 @@ class Multicaster:
             if due is None or due > self._called_at:
                 return due
             return self._called_at + self._context.timing.link_ack_us
-        except Exception:  # `on_deadline` repeats the call and handles the error.
+        except Exception as error:
+            # `on_deadline` repeats the call, and disables the strategy only if it fails again.
+            line = events.LogMessage("debug", "the multicast failed in deadline()", error)
+            self._context.lines.append(line)
             return self._called_at
 
     def on_deadline(self, now: int) -> None:

@@ -13,7 +13,8 @@ Invariants:
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -21,6 +22,7 @@ from distinv.core import events
 from distinv.election.api import ElectionContext
 from distinv.errors import PluginError
 from distinv.server.context import Context, plugin_random
+from distinv.server.election_context import election_context
 from distinv.server.log.multicaster import Multicaster
 from distinv.wire.batch import NO_PLUGINS, Chosen, ChosenPlugins
 
@@ -73,10 +75,8 @@ class RunningPlugins:
         election = self._start("election", name, random, own, own) if name else None
         if election is None:
             name = own
-            with suppress(Exception):  # The previous election then stays in use.
-                election = context.election(
-                    ElectionContext(context.node.self_id, random, context.timing)
-                )
+            with self._surviving("election"):  # The previous election then stays in use.
+                election = context.election(self._election_context(random))
         if election is not None:
             self.election = name
             context.step(events.ElectionReplaced(name, election), now)
@@ -90,22 +90,34 @@ class RunningPlugins:
         if chosen.name:
             strategy = self._start("multicast", name, random, own, "fanout")
         else:
-            with suppress(Exception):  # The server then uses its links.
+            with self._surviving("multicast"):  # The server then uses its links.
                 strategy = multicaster.create(context.multicast, random)
         self.multicast = "fanout" if strategy is None else name
         multicaster.replace(strategy, name, chosen.count, now)
         context.node.multicast = multicaster.report
 
+    @contextmanager
+    def _surviving(self, kind: str) -> Iterator[None]:
+        """Log an exception from the factory that the server was started with."""
+        try:
+            yield
+        except Exception as error:  # A plugin can raise anything.
+            text = f"this server's own {kind} failed to restart: {error!r:.200}"
+            self._context.lines.append(events.LogMessage("warning", text, error))
+
+    def _election_context(self, random: Random) -> ElectionContext:
+        node = self._context.node
+        name = self._context.settings.server_name
+        return election_context(node.self_id, name, node.log, random, self._context.timing)
+
     def _create(self, kind: str, name: str, random: Random) -> Any:
         """Create a registered plugin, or raise PluginError."""
-        context, settings = self._context, self._context.settings
+        settings = self._context.settings
         if name not in (settings.elections if kind == "election" else settings.multicasts):
             raise PluginError(f"the cluster's {kind} {name!r:.40} is not installed")
         try:
             if kind == "election":
-                return settings.elections[name](
-                    ElectionContext(context.node.self_id, random, context.timing)
-                )
+                return settings.elections[name](self._election_context(random))
             return self.multicaster.create(settings.multicasts[name], random)
         except PluginError:
             raise

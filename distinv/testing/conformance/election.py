@@ -322,7 +322,7 @@ class ElectionSuite(DeterministicSuite):
         The simulator crashes servers, drops datagrams and partitions the network. Once all faults
         are healed, every client call must complete.
         """
-        outcome = simulate(seed, election=self.factory)
+        outcome = simulate(seed, election=self.factory, strict=True)
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"
 
     # --- helpers ------------------------------------------------------------------------------

@@ -35,6 +35,10 @@ CAMPAIGN_US = 20_000
 """Time that a nominated server needs to become leader: two round trips and two disk writes."""
 
 
+def name_of(node: NodeId) -> str:
+    return f"server-{node}"
+
+
 @frozen
 class Nomination:
     at: int
@@ -85,7 +89,8 @@ class ElectionHarness(Harness[Election, ElectionAction]):
     def join(self, node: int, voters: Sequence[int]) -> None:
         """Start `node` with the given voter set."""
         random = Random(self.random.getrandbits(64))
-        self.machines[NodeId(node)] = self._factory(ElectionContext(NodeId(node), random, TIMING))
+        context = ElectionContext(NodeId(node), random, TIMING, name_of=name_of)
+        self.machines[NodeId(node)] = self._factory(context)
         self.vote_with(node, voters)
 
     def vote_with(self, node: int, voters: Sequence[int]) -> None:
@@ -160,7 +165,8 @@ class ElectionHarness(Harness[Election, ElectionAction]):
         self.note(f"{by} nominates {whom}")
         assert whom in self.voters[by], (
             f"server {by} nominated {whom}, which is not among the voters "
-            f"{list(self.voters[by])}; " + self.format_trace()
+            f"{list(self.voters[by])}; a server would ignore this nomination and lose the round, "
+            "so nominate only the voters of the latest on_members() call; " + self.format_trace()
         )
         self.nominations.append(Nomination(self.now, by, whom))
         if self.elects:
@@ -178,6 +184,8 @@ class ElectionHarness(Harness[Election, ElectionAction]):
             f"the message has {len(body)} bytes, but only {BODY_BYTES_MAX} are sure to fit in a "
             "datagram; " + self.format_trace()
         )
+        if describe_message := getattr(self.machines[source], "describe_message", None):
+            describe_message(body, name_of)  # A server would survive an exception here.
         self.sends.append((self.now, source, action))
         if action.to in self.voters[source] and action.to != source:  # As in the core.
             self.send(source, action.to, body)

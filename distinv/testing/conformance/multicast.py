@@ -167,7 +167,7 @@ class MulticastSuite(DeterministicSuite):
     @pytest.mark.parametrize("seed", range(SEEDS))
     def test_clusters_under_faults_are_safe_and_live(self, seed: int) -> None:
         """Simulated clusters that use the plugin stay safe and make progress under faults."""
-        outcome = simulate(seed, multicast=self.factory)
+        outcome = simulate(seed, multicast=self.factory, strict=True)
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"
 
     # --- helpers ------------------------------------------------------------------------------

@@ -7,15 +7,18 @@ import gc
 import random as random_module
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from random import Random, SystemRandom
 from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
 from typing import Any, Self
+
+import pytest
 
 from distinv.election.api import Election
 from distinv.entry import NodeId
 from distinv.multicast.api import Multicast
 from distinv.testing.conformance.harness import Harness, format_body
+from distinv.testing.tracebacks import collecting_tracebacks
 
 NOISE_BYTES = (0, 1, 2, 7, 64, 1_000, 10_000)
 """Lengths of the garbage messages, in bytes."""
@@ -31,6 +34,14 @@ _TIMES = frozenset({"now", "today", "utcnow"})
 
 class Suite:
     """Base class of the conformance suites. The factory under test is a class attribute."""
+
+    @pytest.fixture(autouse=True)
+    def _fail_on_background_exceptions(self) -> Iterator[None]:
+        """Fail if one of the plugin's tasks, threads or timers raises an exception."""
+        with collecting_tracebacks() as tracebacks:
+            yield
+            if found := tracebacks.take():
+                pytest.fail("\n".join(found), pytrace=False)
 
     @classmethod
     def _of(cls, **settings: Any) -> type[Self]:
@@ -177,8 +188,7 @@ def check_growth(
             body = random.randbytes(random.randrange(noise_bytes))
             if real and number % 2:
                 body = real[number // 2 % len(real)] + random.randbytes(number % 3)
-            with suppress(Exception):  # Exceptions are covered by another test.
-                list(plugin.on_message(NodeId(1 if number % 4 else 3), body, now + number))
+            list(plugin.on_message(NodeId(1 if number % 4 else 3), body, now + number))
         return size_of(plugin)
 
     before = feed(range(300))

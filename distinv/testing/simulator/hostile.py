@@ -14,6 +14,10 @@ from distinv.election.api import (
 from distinv.entry import Ballot, NodeId
 
 
+class PlannedError(RuntimeError):
+    """An exception that one of the simulator's own plugins raises as an injected fault."""
+
+
 class _Hostile:
     """An election whose `act` runs on every event and at least every 10 ms."""
 
@@ -77,7 +81,7 @@ class Raising(_Hostile):
     """An election that raises an exception from every callback."""
 
     def act(self, now: int) -> Iterable[ElectionAction]:
-        raise RuntimeError("this election is broken on purpose")
+        raise PlannedError("this election is broken on purpose")
 
 
 class Strangers(_Hostile):

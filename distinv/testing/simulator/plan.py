@@ -187,6 +187,8 @@ def _check_choice(name: str, text: str) -> None:
     choices = list(_CHOICES[name])
     if text not in choices and name in ("election", "multicast"):
         choices += [plugin for plugin in plugins_with(()).names(name) if plugin not in choices]
+        if text not in choices:
+            plugins_with(()).report_load_errors()
     if text not in choices:
         raise ValueError(f"one of {', '.join(choices)}")
 

@@ -6,11 +6,13 @@ cluster must make progress.
 
 from __future__ import annotations
 
+import logging
 import traceback
 from collections.abc import Iterator
 
 from attrs import evolve, frozen
 
+from distinv._util.exception_reports import format_traceback
 from distinv.core.events import InvariantBroken
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully
@@ -35,6 +37,8 @@ from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.recovery import Recovery
 from distinv.testing.simulator.scenario import Overdue, Scenario, Schedule, SituationMissed
+
+LOGGER = logging.getLogger("distinv.testing")
 
 TARGET_TIMEOUT_US = 600_000
 """Time for which a fault waits for its target to exist. An election takes about this long."""
@@ -66,8 +70,8 @@ class Outcome:
     failure: str
     """Description of the failure, or an empty string if the run passed.
 
-    It starts with "safety:", "liveness:" or "crash:", or with "situation:" if a schedule did not
-    reach the state that it is meant to test.
+    It starts with "safety:", "liveness:", "crash:" or "plugin:", or with "situation:" if a schedule
+    did not reach the state that it is meant to test. A traceback may follow the first line.
     """
     digest: str
     """Digest of all events. Identical runs have the same digest."""
@@ -129,7 +133,8 @@ class Simulation:
             election = plugins_with(()).load("election", plan.election)
         if multicast is None and plan.multicast not in MULTICASTS:
             multicast = plugins_with(()).load("multicast", plan.multicast)
-        if election or multicast:  # The given plugin must stay in use on every server.
+        self._has_plugin = bool(election or multicast)
+        if self._has_plugin:  # The given plugin must stay in use on every server.
             has_scripted_switches = plan.switching and schedule is not None
             plan = evolve(plan, switching=has_scripted_switches, mixed=False)
         self.plan = plan
@@ -146,7 +151,7 @@ class Simulation:
         self._struck: list[int] = []
         self._scenario = None if schedule is None else Scenario(schedule, cluster)
 
-    def run(self) -> Outcome:
+    def run(self, *, strict: bool = False) -> Outcome:
         failure = ""
         try:
             self._run_fault_phase()
@@ -162,8 +167,16 @@ class Simulation:
         except AssertionError as problem:
             where = traceback.extract_tb(problem.__traceback__)[-1]
             failure = f"safety: {str(problem) or f'{where.line}, in {where.name}'}"
+            failure += self._traceback_for_author(problem)
         except Exception as problem:  # Any failure must be reported as an outcome.
             failure = f"crash: {type(problem).__name__}: {problem}"
+            failure += self._traceback_for_author(problem)
+        error = self.world.plugin_error
+        if error is not None and strict:
+            # A violation of safety or liveness keeps the first line.
+            failure = f"{failure}\nplugin: {error!r}\n{format_traceback(error)}".lstrip()
+        elif error is not None:
+            LOGGER.error("seed %d: a plugin raised an exception", self.world.seed, exc_info=error)
         world, history = self.world, self.world.history
         return Outcome(
             seed=world.seed,
@@ -181,6 +194,10 @@ class Simulation:
             struck=tuple(self._struck),
             missed=tuple(self._missed()),
         )
+
+    def _traceback_for_author(self, error: Exception) -> str:
+        """Return the traceback of an exception that may come from a plugin's factory."""
+        return f"\n{format_traceback(error)}" if self._has_plugin else ""
 
     # --- fault phase --------------------------------------------------------------------------
 
@@ -337,6 +354,7 @@ def simulate(
     multicast: MulticastFactory | None = None,
     schedule: Schedule | None = None,
     recording: Recording | None = None,
+    strict: bool = False,
 ) -> Outcome:
     """Run one deterministic simulation of a cluster and its clients.
 
@@ -349,6 +367,8 @@ def simulate(
         multicast: A multicast plugin to use instead of the plan's.
         schedule: A scripted scenario from `SCHEDULES` that replaces the plan's faults.
         recording: Collects the data for a diagram, without affecting the run.
+        strict: Whether a plugin's exception fails the run even if the cluster survives it.
+            Otherwise its traceback is only logged, which suits a plugin that raises on purpose.
 
     Returns:
         The outcome. A failed check is reported in `Outcome.failure` instead of being raised.
@@ -368,4 +388,4 @@ def simulate(
         multicast=multicast,
         schedule=schedule,
         recording=recording,
-    ).run()
+    ).run(strict=strict)

@@ -45,6 +45,7 @@ from distinv.testing.torture.faults.plan import Kind, LogKind
 from distinv.testing.torture.faults.privileges import NotPermitted, remove_leftovers
 from distinv.testing.torture.history import Call, write_history
 from distinv.testing.torture.sockets import count_sockets
+from distinv.testing.tracebacks import collecting_tracebacks
 from distinv.transport.faulty import Cuts
 from distinv.wire.key_file import new_key
 
@@ -178,6 +179,7 @@ class _Campaign:
         self._outcome = outcome
         self._settings = settings
         self._stack = stack
+        self._tracebacks = stack.enter_context(collecting_tracebacks())
         self._started = time.monotonic()
         self._log_file = stack.enter_context((directory / "faults.log").open("w", buffering=1))
         self._log_callback = log
@@ -234,6 +236,7 @@ class _Campaign:
             text = "".join(traceback.format_exception(error))
             outcome.problems.append(Problem("campaign", text))
         finally:
+            outcome.problems += [Problem("exception", text) for text in self._tracebacks.take()]
             outcome.seconds = time.monotonic() - self._started
         self._log("checking the history")
         outcome.check_result = check(outcome.calls)

@@ -10,7 +10,6 @@ records to the shared log. `--inject-bug` adds a bug, to prove that a campaign d
 from __future__ import annotations
 
 import random
-import runpy
 import sys
 from collections import deque
 from collections.abc import Sequence
@@ -23,6 +22,7 @@ from distinv.core.events import LogEvent
 from distinv.errors import ConfigError
 from distinv.sharedlog.worker import LogWorker
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
+from distinv.testing.trial_server import run_distinv
 
 _INJECT_BUG = "--inject-bug"
 _TWICE = "--twice"
@@ -75,7 +75,7 @@ def _run(arguments: Sequence[str]) -> None:
     has_bug = arguments[0] == _INJECT_BUG
     sys.argv[1:] = arguments[2:] if has_bug else arguments
     with INJECTED_BUGS[arguments[1]]() if has_bug else nullcontext():
-        runpy.run_module("distinv", run_name="__main__")
+        run_distinv()
 
 
 if __name__ == "__main__":

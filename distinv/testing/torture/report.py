@@ -153,7 +153,7 @@ def problem_report(problem: Problem) -> dict[str, Any]:
 def describe_problems(problems: Sequence[Problem]) -> Iterator[str]:
     """Yield the text lines that describe the problems."""
     for problem in problems:
-        yield f"FAILED ({problem.kind}): {problem.text}"
+        yield from f"FAILED ({problem.kind}): {problem.text}".splitlines()
         for call in problem.calls[:_PROBLEM_CALLS]:
             yield f"    {call.describe():.300}"
 

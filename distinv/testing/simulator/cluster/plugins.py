@@ -26,6 +26,7 @@ from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.world import World
+from distinv.testing.simulator.hostile import PlannedError
 
 
 class _Server(Protocol):
@@ -64,7 +65,7 @@ class _CustomMulticast(Fanout):
 
 
 def _broken(context: object) -> NoReturn:
-    raise RuntimeError("this plugin is broken on purpose")
+    raise PlannedError("this plugin is broken on purpose")
 
 
 _ELECTION_CLASSES = {"bully": Bully, "ring": Ring, "custom": _CustomElection}
@@ -106,6 +107,14 @@ class ServerPlugins:
             elections=self._elections,
             multicasts=self._multicasts,
         )
+
+    def on_exception(self, error: Exception) -> None:
+        """Keep the run's first exception from a plugin, unless it is an injected fault."""
+        world = self._server.world
+        if isinstance(error.__cause__ or error, PlannedError):
+            return
+        if world.plugin_error is None:
+            world.plugin_error = error
 
     def check(self, engine: Engine) -> None:
         """Check that the server runs the choice as of its last applied entry, or its fallback."""

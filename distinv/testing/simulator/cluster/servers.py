@@ -628,6 +628,8 @@ class SimServer(Process):
         """Perform the I/O that a turn asks for, unless a trap crashes the server on the way."""
         for line in turn.lines:
             self.world.note(self.name, line.text, text=line.level != "debug")
+            if line.error is not None:
+                self._plugins.on_exception(line.error)
         if not self._write_and_send(turn):
             return
         for job in turn.jobs:

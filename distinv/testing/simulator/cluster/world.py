@@ -188,6 +188,8 @@ class World(EventQueue):
     def __init__(self, seed: int, plan: PlanSettings, *, trace: bool) -> None:
         super().__init__()
         self.seed = seed
+        self.plugin_error: Exception | None = None
+        """The first exception of a plugin that a server has survived."""
         self.plan = plan
         self.config = config = plan.make_config()
         self.random = Random(f"world {seed} {plan.stream}")

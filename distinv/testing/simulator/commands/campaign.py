@@ -98,7 +98,9 @@ class Variant(msgspec.Struct, frozen=True):
     ) -> Outcome:
         schedule = SCHEDULES[self.schedule] if self.schedule else None
         with INJECTED_BUGS[self.injected_bug]() if self.injected_bug else nullcontext():
-            return simulate(seed, plan=plan, trace=trace, schedule=schedule, recording=recording)
+            return simulate(
+                seed, plan=plan, trace=trace, schedule=schedule, recording=recording, strict=True
+            )
 
     def replay_command(self, seed: int, options: Sequence[str]) -> str:
         """Return the command line that reruns a seed and prints its trace."""
