@@ -28,6 +28,7 @@ from distinv.api.arguments import seconds_of
 from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
 from distinv.discovery.api import DiscoveryFactory
+from distinv.discovery.environment import default_servers
 from distinv.election.api import ElectionFactory
 from distinv.entry import NodeId
 from distinv.errors import (
@@ -50,7 +51,7 @@ from distinv.storage.api import StorageFactory
 from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.tcp_with_udp import open_udp_and_tcp
-from distinv.wire.key_file import KEY_VARIABLE, load_key
+from distinv.wire.key_file import KEY_VARIABLE, content_or_path, load_key
 from distinv.wire.messages import StatusReply
 
 
@@ -101,11 +102,12 @@ class Cluster:
             transport: Name or factory of the transport plugin. It also accepts "NAME:ARGUMENT".
                 By default, the server uses UDP, and also accepts clients by TCP on the same port.
             storage: Name or factory of the storage plugin.
-            key: The cluster key, as 32 bytes or the path of a key file. Defaults to the file named
+            key: The cluster key, as the path or content of a key file. Defaults to the file named
                 by the DISTINV_KEY environment variable. Without a key, the server listens only on
                 loopback unless `insecure` is set.
             bind: Address to listen on, as "HOST:PORT", "HOST" or ":PORT".
             servers: Addresses of other servers to contact, instead of discovering them by beacons.
+                Defaults to the DISTINV_SERVERS environment variable, as for a client.
             insecure: Allow listening on non-loopback interfaces without a key.
             server_name: Name of this server in logs and status output. Defaults to the name of
                 `data_dir`.
@@ -135,6 +137,8 @@ class Cluster:
                 "servers learn each other's addresses from incoming traffic. Instead, pass the "
                 "published addresses in --servers to every server and client"
             )
+        if servers is None:
+            servers = default_servers(discovery, self._config.network)
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
         self._observer_group = ObserverGroup(
@@ -143,6 +147,7 @@ class Cluster:
         # A disabled plugin may contain an observer, so the server's status must report it.
         self._observer_group.failures += registry.problems()
         discovery = discovery or ("static" if addresses else "beacon")
+        key = content_or_path(key)
         if key is None:
             key = os.environ.get(KEY_VARIABLE)
         self._plan = Plan(

@@ -8,7 +8,7 @@ from base64 import b64encode
 
 import pytest
 
-from distinv import ConfigError, InventoryClient
+from distinv import Cluster, ConfigError, InventoryClient
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
@@ -28,6 +28,8 @@ def anyio_backend():
 def test_key_content_is_accepted_as_text_and_bytes(text):
     for content in text, text.encode(), text.encode("utf-16"):
         assert InventoryClient("shop", key=content)._key == KEY
+        plan = Cluster("shop", data_dir="unused", key=content)._plan
+        assert (plan.key, plan.key_file) == (KEY, None)
 
 
 def test_credential_content_is_accepted_as_text():

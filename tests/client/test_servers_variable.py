@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from distinv import ConfigError, InventoryClient, PartitionedClient, sync
+from distinv import Cluster, ConfigError, InventoryClient, PartitionedClient, sync
 from distinv.cli.main import main, make_parser
 from distinv.cli.options import servers_of
 from distinv.config import Config, Network
@@ -31,8 +31,9 @@ def variable(monkeypatch):
         ({"config": Config(network=Network(beacon_port=7))}, ()),
     ],
 )
-def test_servers_variable_is_only_the_default_of_a_client(settings, expected):
+def test_servers_variable_is_only_the_default_in_python(settings, expected):
     assert InventoryClient("shop", **settings)._servers == expected
+    assert Cluster("shop", data_dir="unused", **settings)._plan.servers == expected
     for client in PartitionedClient(["a", "b"], **settings).partitions:
         assert client._servers == expected
 
