@@ -100,10 +100,12 @@ class CheckoutSteps:
             if await self._apply(stock, self._changes(stock, basket, self._keep)):
                 return
 
-    async def available(self, order: OrderNumber, sku: str) -> int:
+    async def available(self, order: OrderNumber | None, sku: str) -> int:
+        query = query_builders.available(sku, locations=self._locations, keep=self._keep)
+        if order is None:
+            return await self._backend.query_fully(query)
         while True:
             stock = await self._read(self.reference(order), with_carts=True)
-            query = query_builders.available(sku, locations=self._locations, keep=self._keep)
             units = await self._backend.query_fully(query)
             if not await self._has_changed(stock):  # Otherwise, units may count twice or never.
                 break

@@ -54,8 +54,10 @@ class Checkout:
         """
         await self._steps.reserve(order, lines)
 
-    async def available(self, order: OrderNumber, sku: str) -> int:
+    async def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved.
+
+        Pass None for a visitor who has no order number yet.
 
         Raises:
             UnknownItem: The item does not exist.

@@ -35,7 +35,7 @@ class Checkout:
         """Reserve exactly these goods for an order, in place of its earlier basket."""
         run_now(self._steps.reserve(order, lines))
 
-    def available(self, order: OrderNumber, sku: str) -> int:
+    def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved."""
         return run_now(self._steps.available(order, sku))
 

@@ -10,8 +10,6 @@ DATABASES = {
         "ENGINE": "django.db.backends.postgresql",
         "NAME": os.environ.get("PGDATABASE", "oscar"),
         "ATOMIC_REQUESTS": True,
-        # Without a limit, one stuck request would stop the reconciler at its order.
-        "OPTIONS": {"options": "-c lock_timeout=25s"},
     }
 }
 

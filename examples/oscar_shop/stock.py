@@ -20,7 +20,7 @@ class AvailabilityMixin:
         if not stockrecord or not product.get_product_class().track_stock:
             return super().availability_policy(product, stockrecord)
         basket = getattr(self.request, "_basket_cache", None) or Basket()
-        return StockRequired(checkout.available(basket.id or 0, stockrecord.partner_sku))
+        return StockRequired(checkout.available(basket.id, stockrecord.partner_sku))
 
 
 class ReservationMixin:

@@ -289,6 +289,11 @@ def test_checkout_works_after_an_archive(store, checkout, clock):
     assert mugs(store) == (4, 1)
 
 
+def test_visitor_without_an_order_sees_the_available_units(checkout):
+    checkout.reserve(1, {"MUG": 2})
+    assert checkout.available(None, "MUG") == 3
+
+
 def test_checkout_refuses_invalid_arguments(store, checkout):
     with pytest.raises(TypeError, match=r"sync\.Checkout"):
         distinv.Checkout(store, "web")
