@@ -276,6 +276,13 @@ async def test_search_finds_another_case_but_prefers_the_typed_one(shop, name, m
     assert await download(shop, name, "reference=web-50") == []
 
 
+async def test_search_finds_a_checkout_by_its_order_number(shop):
+    for reference in "checkout:web:1001", "checkout:web:A-7":
+        await shop.client.reserve({"MUG": 1}, reference=reference)
+    assert "checkout:web:1001" in await shop.text("/ui/orders?reference=1001")
+    assert "checkout:web:A-7" in await shop.text("/ui/orders?reference=a-7")
+
+
 async def test_search_prefers_a_deleted_sku_to_another_case(shop):
     await shop.client.put_item("mug")
     await shop.client.receive({"mug": 1})

@@ -7,11 +7,13 @@ only in case can name different orders or items.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from string import digits
 from typing import TypeAlias, TypeVar
 
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.web.page.listing import Fetch, sku_filter
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
@@ -60,8 +62,6 @@ async def _stored_sku(visit: Visit, typed: str | None) -> str | None:
 async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> str | None:
     if not typed:
         return None
-    if typed.upper() == typed.lower():
-        return typed  # A plain number has only one spelling.
     common = [typed, typed.upper(), typed.lower(), typed.capitalize(), typed.title()]
     # "ß" becomes "SS", which could exceed the maximum length of a reference.
     common = [spelling for spelling in common if len(spelling) == len(typed)]
@@ -73,6 +73,11 @@ async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> s
     sample = await search(sku, None, None, _SAMPLE_ROWS)
     prefixes = [row.reference.rstrip(digits) for row in sample if row.reference]
     sampled = [known + number for known in prefixes if known.casefold() == prefix.casefold()]
+    # A `Checkout` puts the name of its shop before the order number.
+    for row in sample:
+        if shop := re.match("checkout:[^:]+:", row.reference or ""):
+            sampled += [shop[0] + spelling for spelling in common]
+    sampled = [reference for reference in sampled if len(reference) <= LIMITS.reference_chars]
     return await _first_in_use(search, sku, sampled) or typed
 
 
