@@ -4,13 +4,13 @@ Each step reads an order's reservations, and sends the difference as one atomic 
 may die at any point, and a command that timed out may arrive at any later time. Invariants:
 
 1. A command takes effect only if the order is as it was read. It checks the version of every open
-   reservation. If there is none, racing commands share an idempotency key.
+   reservation. If there is none, racing commands share an idempotency key. Only beside a cart can
+   a late one add a reservation, which the next step or the reconciler releases.
 2. Every `reserve` gives the open reservations new versions, even if the basket is the same.
 3. The reconciler reads an order before it asks the shop, and releases only what it has read. By 1
    and 2, an answer cannot release the goods of a request that began after it.
 4. Units that an order still wants are never released in between, because a backorder or the safety
-   stock could claim them. Additional units get a further reservation, since `amend` can neither
-   choose locations nor leave a safety stock.
+   stock could claim them. An order therefore grows by `amend`.
 5. The reference names the owner: `checkout:<shop>:<order>`, where the shop has no colon. Unlike a
    note or a key, the reference lasts as long as the reservation. No other reservation is touched.
 6. While an order waits for a shipment, its shipped units are recorded in open reservations. An
@@ -37,10 +37,11 @@ from distinv.errors import (
     InvalidRequest,
     OutcomeUnknown,
     Rejected,
+    ReservationClosed,
     Unavailable,
     UnknownReservation,
 )
-from distinv.model import Lines, Reservation, ReservationState
+from distinv.model import Line, Lines, Reservation, ReservationState
 
 OrderNumber: TypeAlias = str | int | UUID
 
@@ -97,7 +98,10 @@ class CheckoutSteps:
         basket = basket_of(lines)
         while True:
             stock = await self._read(self.reference(order), with_carts=True)
-            if await self._apply(stock, self._changes(stock, basket, self._keep)):
+            if basket:
+                await self._check_nothing_undone(stock)
+            changes = await self._changes(stock, basket, self._keep)
+            if await self._apply(stock, changes):
                 return
 
     async def available(self, order: OrderNumber | None, sku: str) -> int:
@@ -124,6 +128,7 @@ class CheckoutSteps:
                 raise UnknownReservation(
                     f"Cannot ship {reference}: it was never reserved, or has been archived."
                 )
+            await self._check_nothing_undone(stock)
             if missing := stock.missing(basket):
                 await self._apply(stock, self._reservation(stock, missing, keep=0))
                 continue
@@ -163,8 +168,10 @@ class CheckoutSteps:
         if status.state == "pending":
             return False
         wanted, shipped = _wanted_and_shipped(status)
+        if wanted:
+            await self._check_nothing_undone(stock)
         # The shop has accepted this order, so the safety stock no longer applies.
-        changes = self._changes(stock, wanted, keep=0)
+        changes = await self._changes(stock, wanted, keep=0)
         if changes:
             if grace_us and await self._was_changed_after(stock, asked_us - grace_us):
                 return False
@@ -175,15 +182,53 @@ class CheckoutSteps:
         await self.ship(order, shipped)
         return True
 
-    def _changes(self, stock: OrderStock, basket: Basket, keep: int) -> Operations:
+    async def _changes(self, stock: OrderStock, basket: Basket, keep: int) -> Operations:
         """Return the operations after which the shipped and reserved units equal the basket."""
         stock.check_covers_shipped(basket)
-        operations = stock.keep_only(basket)
-        if missing := stock.missing(basket):
-            operations += self._reservation(stock, missing, keep)  # Invariant 4.
+        missing = stock.missing(basket)
+        added = await self._locate(missing, keep) if stock.open else ()
+        operations = stock.keep_only(basket, added)  # Invariant 4.
+        if missing and not added:  # This is a new order, or the servers will report the shortage.
+            operations += self._reservation(stock, missing, keep)
         if operations:
-            stock.check_keeps_parcels(basket)  # Invariant 6.
+            stock.check_keeps_parcels(basket, added)  # Invariant 6.
         return operations
+
+    async def _locate(self, lines: Basket, keep: int) -> Basket:
+        """Choose locations for `amend`, which cannot do so. Return nothing if units are lacking."""
+        located = []
+        for line in lines:
+            locations = [line.location] if line.location else self._locations
+            rest = line.quantity
+            for location in locations:
+                share = rest
+                if keep or len(locations) > 1:
+                    query = query_builders.available(line.sku, locations=[location], keep=keep)
+                    share = min(rest, await self._backend.query_fully(query))
+                if share:
+                    located.append(Line(line.sku, share, location))
+                rest -= share
+            if rest:
+                return ()
+        return tuple(located)
+
+    async def _check_nothing_undone(self, stock: OrderStock) -> None:
+        """Reject an order whose reservations list units as shipped that are on sale again."""
+        if not any(reservation.fulfilled for reservation in stock.reservations):
+            return
+        entries = paging.rows(
+            self._backend,
+            lambda after, limit: query_builders.ledger(
+                reference=stock.reference, after=after, limit=limit, read="linearizable"
+            ),
+        )
+        undone = [entry.breakdown.get("sold", 0) async for entry in entries if entry.reverses]
+        if sum(undone):
+            raise ReservationClosed(
+                f"A shipment of {stock.reference} was undone. Cancel the order, and reserve its "
+                "goods under a new order number.",
+                state="fulfilled",
+            )
 
     def _reservation(self, stock: OrderStock, lines: Basket, keep: int) -> Operations:
         operation = calls.reserve(
@@ -229,6 +274,7 @@ class CheckoutSteps:
         reservations = await self._list(reference=reference)
         states = ("committed", "held") if with_carts else ("committed",)
         changeable = [reservation for reservation in reservations if reservation.state in states]
+        changeable.sort(key=lambda reservation: not reservation.fulfilled)
         return OrderStock(reference, reservations, tuple(changeable))
 
     async def _open_orders(self) -> list[str]:

@@ -67,7 +67,7 @@ class OrderStock:
     reference: str
     reservations: tuple[Reservation, ...]
     open: tuple[Reservation, ...]
-    """The reservations that the caller may change."""
+    """The reservations that the caller may change. One that records parcels comes first."""
 
     @property
     def next_key(self) -> str:
@@ -88,16 +88,18 @@ class OrderStock:
         if basket and Demand(basket).take(shipped) != shipped:
             raise ReservationClosed(
                 f"The lines of {self.reference} must include the units that are already shipped. "
-                "Use a new order number for a new order, and reverse the sale for a return.",
+                "That includes returned units. Use a new order number for a new order.",
                 state="fulfilled",
             )
 
-    def check_keeps_parcels(self, basket: Basket) -> None:
+    def check_keeps_parcels(self, basket: Basket, added: Basket) -> None:
         """Reject a basket whose open units would outlive the record of the shipped ones."""
         demand = self._unshipped(basket)
         if not demand.rest():
             return
         staying = [reservation for reservation in self.open if demand.take(reservation.lines)]
+        if added:
+            staying += self.open[:1]
         for reservation in self.reservations:
             if reservation.fulfilled and reservation not in staying:
                 raise ReservationClosed(
@@ -113,12 +115,17 @@ class OrderStock:
             demand.take(reservation.lines)
         return demand.rest()
 
-    def keep_only(self, basket: Basket) -> Operations:
-        """Return operations that release everything beyond a basket, and commit the rest."""
+    def keep_only(self, basket: Basket, added: Basket = ()) -> Operations:
+        """Return operations that release everything beyond a basket, and commit the rest.
+
+        The first reservation also gets the `added` lines.
+        """
         demand = self._unshipped(basket)
         operations = []
         for reservation in self.open:
             kept = demand.take(reservation.lines)
+            if reservation is self.open[0]:
+                kept += added
             if not kept:
                 operations.append(calls.release(reservation))
                 continue
@@ -133,12 +140,15 @@ class OrderStock:
         demand = self._unshipped(basket)
         operations = []
         for reservation in self.open:
-            if part := demand.take(reservation.lines):
+            part = demand.take(reservation.lines)
+            if part == reservation.lines:  # Listing them again could exceed a command's limit.
+                operations.append(calls.fulfill(reservation))
+            elif part:
                 operations.append(calls.fulfill(reservation, part))
         return operations
 
     def merge_before_parcel(self, basket: Basket) -> Operations:
-        """Return operations that merge the reservations, if a parcel would end only some of them.
+        """Return operations that merge several reservations, if a parcel leaves units open.
 
         A reservation that ends before its order could be archived, along with its shipped units.
         The merger is rejected as a whole if a backorder is waiting for the units.
@@ -146,9 +156,6 @@ class OrderStock:
         committed = [reservation for reservation in self.open if reservation.state == "committed"]
         if len(committed) < 2 or not self.keep_only(basket):
             return []
-        demand = self._unshipped(basket)
-        if all(demand.take(reservation.lines) != reservation.lines for reservation in self.open):
-            return []  # No reservation ends.
         lines = [line for reservation in committed for line in reservation.lines]
         first, *others = committed
         return [*map(calls.release, others), calls.amend(first, lines)]

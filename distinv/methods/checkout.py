@@ -20,7 +20,8 @@ class Checkout:
         inventory: An asynchronous client, which must not be partitioned.
         shop: A name without a colon. Each database of orders needs its own.
         locations: Locations for lines that do not specify one, in order of preference.
-        keep: Number of available units to leave at each level, as a safety stock.
+        keep: Number of available units to leave at each level, as a safety stock. A basket that
+            grows at the moment of another sale can take some of them.
     """
 
     def __init__(
@@ -47,9 +48,8 @@ class Checkout:
 
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.
-                The error lists the additional quantities.
-            ReservationClosed: The lines lack units that are already shipped, or they add goods
-                to a shipped order of which nothing else stays reserved.
+            ReservationClosed: The lines lack units that are already shipped, they add goods to a
+                finished order, or a shipment of the order was undone.
             UnknownItem: An item does not exist.
         """
         await self._steps.reserve(order, lines)
@@ -74,8 +74,8 @@ class Checkout:
 
         Raises:
             InsufficientStock: Some units are neither reserved nor available, so none were shipped.
-                This also delays a partial shipment of an order that has grown, for as long as
-                backorders wait for the added goods. The units stay reserved meanwhile.
+                Backorders can also delay a partial shipment of an order made of several carts.
+            ReservationClosed: An earlier shipment of the order was undone.
             UnknownReservation: The order was never reserved, or has been archived.
         """
         await self._steps.ship(order, lines)

@@ -10,7 +10,7 @@ import logging
 from django.conf import settings
 from django.db import connection, transaction
 
-from distinv import OrderStatus
+from distinv import OrderStatus, Unavailable
 from distinv.sync import Checkout, InventoryClient
 
 from . import payments
@@ -133,7 +133,7 @@ def reconcile() -> bool:
     are_payments_settled = reconcile_payments()
     try:
         stock().reconcile(status_of, grace=0)
-    except ExceptionGroup:
+    except (ExceptionGroup, Unavailable):
         logger.exception("Some stock is left for the next run")
         return False
     return are_payments_settled

@@ -74,7 +74,7 @@ distinv/api/checkout.py
     inventory/test_checkout.py::test_checkout_leaves_other_reservations_alone
  6. Shipped units are recorded in open reservations.
     inventory/test_checkout.py::test_order_cannot_outlive_the_record_of_its_parcel
-    inventory/test_checkout.py::test_parcel_that_an_archive_could_lose_waits_for_the_rest
+    inventory/test_checkout.py::test_parcels_of_two_carts_survive_an_archive
 
 distinv/client/lending.py
  1. The loop runs nothing while it offers the session.

@@ -250,24 +250,52 @@ def test_ship_remembers_an_archived_parcel_of_an_order_that_has_grown(store, che
     assert mugs(store) == (3, 0)
 
 
-def test_parcel_that_an_archive_could_lose_waits_for_the_rest(store, checkout, clock):
+def test_backorder_does_not_stop_a_parcel_of_an_order_that_has_grown(store, checkout):
     checkout.reserve(1, {"MUG": 1})
     checkout.reserve(1, {"MUG": 2})
     store.backorder({"MUG": 9})
-    with pytest.raises(InsufficientStock):
-        checkout.ship(1, {"MUG": 1})
-    archive(store, clock)
+    checkout.ship(1, {"MUG": 1})
+    assert mugs(store) == (4, 1)
+
+
+def test_parcels_of_two_carts_survive_an_archive(store, checkout, clock):
+    for cart in {"MUG": 1, **VASE}, {"MUG": 2}:
+        store.reserve(cart, reference=checkout.reference(1))
+    checkout.reserve(1, {"MUG": 3, **VASE})
     checkout.ship(1, {"MUG": 2})
-    assert mugs(store) == (3, 0)
+    checkout.ship(1, {"MUG": 3})
+    archive(store, clock)
+    checkout.ship(1, {"MUG": 3, **VASE})
+    assert mugs(store) == (2, 0)
 
 
-@pytest.mark.parametrize("reserved", [1, 2])
-def test_order_cannot_outlive_the_record_of_its_parcel(store, checkout, reserved):
-    checkout.reserve(1, {"MUG": reserved})
+def test_rest_of_a_partly_shipped_order_can_be_replaced(store, checkout, clock):
+    checkout.reserve(1, {"MUG": 2})
+    checkout.ship(1, {"MUG": 1})
+    checkout.reserve(1, {"MUG": 1, **VASE})
+    archive(store, clock)
+    checkout.ship(1, {"MUG": 1, **VASE})
+    assert (mugs(store), store.level("VASE").on_hand) == ((4, 0), 0)
+
+
+def test_order_cannot_outlive_the_record_of_its_parcel(checkout):
+    checkout.reserve(1, {"MUG": 1})
     checkout.ship(1, {"MUG": 1})
     with pytest.raises(ReservationClosed, match="new order number"):
         checkout.reserve(1, {"MUG": 1, **VASE})
-    assert mugs(store) == (4, reserved - 1)
+
+
+def test_undone_shipment_does_not_count_as_shipped_but_a_return_does(store, checkout):
+    for number, reason in (1, "correction"), (2, "returned"):
+        checkout.reserve(number, VASE)
+        checkout.ship(number, VASE)
+        store.reverse(store.seq, reason=reason)
+    for call in checkout.reserve, checkout.ship:
+        with pytest.raises(ReservationClosed, match="undone"):
+            call(1, VASE)
+        call(2, VASE)
+    checkout.cancel(1)
+    assert store.available("VASE") == 1
 
 
 def test_reserve_skips_a_key_that_has_no_reservation(store, checkout):
