@@ -18,9 +18,16 @@ from typing import Any
 import anyio.lowlevel
 import pytest
 from machinery.disk import Disk
-from machinery.shops import ClusterShop, Shop, StoreShop
+from machinery.shops import ClusterShop, PartitionedShop, Shop, StoreShop
 from machinery.tills import insist_on_borrowing, observe_callers
-from machinery.ways import BLOCKING_CLIENTS, EVERY_WAY, SOON
+from machinery.ways import (
+    BLOCKING_CLIENTS,
+    EVERY_WAY,
+    PARTITIONED_CLIENTS,
+    SERVERS_ON_TRIO,
+    SOON,
+    WITH_THREADS,
+)
 
 from distinv.client.retries import Backoff
 from distinv.config import SECOND
@@ -49,7 +56,7 @@ def anyio_backend(way: str, monkeypatch: pytest.MonkeyPatch) -> Any:
         "distinv.runtime.driver.StorageThread",
         lambda storage, done, _: StorageInline(storage, done),
     )
-    return jumping_clock("trio" if way == "trio" else "asyncio")
+    return jumping_clock("trio" if way in SERVERS_ON_TRIO else "asyncio")
 
 
 @pytest.fixture
@@ -89,13 +96,15 @@ async def shop(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Shop]:
-    if way in BLOCKING_CLIENTS:
+    if way in WITH_THREADS:
         _share_virtual_time_with_threads(monkeypatch)
         observe_callers(monkeypatch)
     if way == "blocking-borrowed":
         insist_on_borrowing(monkeypatch)
     if way == "store":
         shop: Shop = StoreShop(tmp_path, disk)
+    elif way in PARTITIONED_CLIENTS:
+        shop = PartitionedShop(tmp_path, disk, way)
     else:
         shop = ClusterShop(tmp_path, disk, way, server_count, election=election)
     with loop_time():

@@ -1,7 +1,7 @@
 """The machinery behind the `shop` fixture. The tests can be read without it.
 
 ways.py     the ways in, and the marks that choose among them
-shops.py    a store or three servers, and their faults
+shops.py    a store, a cluster or partitions, and their faults
 tills.py    one asynchronous interface for every way in
 network.py  lost replies and partitions
 disk.py     power failures
@@ -11,6 +11,8 @@ from machinery.ways import (
     ASYNC_CLIENTS,
     CLUSTERS,
     ELECTING_CLUSTERS,
+    EVERY_CLIENT,
+    PARTITIONED_CLIENTS,
     SERVERS,
     SOON,
     on_one_server,
@@ -21,6 +23,8 @@ __all__ = [
     "ASYNC_CLIENTS",
     "CLUSTERS",
     "ELECTING_CLUSTERS",
+    "EVERY_CLIENT",
+    "PARTITIONED_CLIENTS",
     "SERVERS",
     "SOON",
     "on_one_server",

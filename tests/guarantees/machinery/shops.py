@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -13,8 +13,17 @@ import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 
-from distinv import Cluster, Config, DistinvError, InventoryClient, InventoryStore, sync
+from distinv import (
+    Cluster,
+    Config,
+    DistinvError,
+    InventoryClient,
+    InventoryStore,
+    PartitionedClient,
+    sync,
+)
 from distinv.credentials import make_claims, write_credential
+from distinv.partitions.routing import partition_number
 from distinv.runtime import driver
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.download import download_backup
@@ -30,12 +39,14 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 from machinery.disk import Disk
 from machinery.network import Network, PluginTransport
 from machinery.tills import BlockingTill, HttpTill
-from machinery.ways import BLOCKING_CLIENTS
+from machinery.ways import WITH_THREADS
 
 _PATIENCE_S = 30
 """Virtual time within which everything that can succeed must succeed."""
 _HTTP_TIMEOUT_S = 3
 _POLL_S = 0.01
+_BORROWING_TRIES = 20
+_PARTITIONS = 2
 _CLUSTER_KEY = bytes(range(32))
 _SHOP_NUMBERS = count(1)
 
@@ -180,7 +191,7 @@ class ClusterShop(Shop):
         # The lambda finds the virtual clock, which replaces this function later.
         self._log_service = MemoryLogService(lambda: driver.calendar_us())
         self._addresses_of_tills: dict[Any, set[Address]] = {}
-        if way in BLOCKING_CLIENTS:
+        if way in WITH_THREADS:
             ports = ReservedPorts()
             self._stack.callback(ports.release)
             addresses = [("127.0.0.1", ports.take()) for _ in range(server_count)]
@@ -217,10 +228,10 @@ class ClusterShop(Shop):
 
     # --- Tills --------------------------------------------------------------------------------
 
-    async def open_till(self) -> Any:
+    async def open_till(self, timeout: float = _PATIENCE_S) -> Any:
         earlier_clients = set(self._network.clients)
-        till = await self._open_till(_CLUSTER_KEY)
-        await till.put_item("MUG")  # The first command opens the session.
+        till = await self._open_till(_CLUSTER_KEY, timeout)
+        await till.put_item("MUG", timeout=_PATIENCE_S)  # The first command opens the session.
         self._addresses_of_tills[till] = self._network.clients - earlier_clients
         return till
 
@@ -229,27 +240,43 @@ class ClusterShop(Shop):
         path = self._directory / "display.key"
         path.touch(mode=0o600)
         path.write_text(write_credential(credential))
-        return await self._open_till(path)
+        return await self._open_till(path, _PATIENCE_S)
 
-    async def _open_till(self, key: bytes | Path) -> Any:
+    async def _open_till(self, key: bytes | Path, timeout: float) -> Any:
         options = {"key": key, "seed": len(self._addresses_of_tills), **self._options}
-        if self._way in BLOCKING_CLIENTS:
-            return await self._open_blocking_till(options)
-        timeout_s = _HTTP_TIMEOUT_S if self._way == "http" else _PATIENCE_S
-        client = InventoryClient(
-            self._name, transport=self._memory.open_transport, timeout=timeout_s, **options
-        )
+        options["timeout"] = _HTTP_TIMEOUT_S if self._way == "http" else timeout
+        if self._way in WITH_THREADS:
+            till = BlockingTill(self._make_blocking_client(**options))
+            self._stack.push_async_callback(till.close)
+            await till.run(till.inventory.__enter__)
+            return till
+        client = self._make_client(transport=self._memory.open_transport, **options)
         await self._tasks.start(_keep_open, client)
         return HttpTill(client) if self._way == "http" else client
 
-    async def _open_blocking_till(self, options: dict[str, Any]) -> BlockingTill:
-        transport = "udp" if self._way == "blocking-borrowed" else _open_udp_as_plugin
-        till = BlockingTill(
-            sync.InventoryClient(self._name, transport=transport, timeout=_PATIENCE_S, **options)
-        )
-        self._stack.push_async_callback(till.close)
-        await till.run(till.inventory.__enter__)
-        return till
+    def _make_client(self, **options: Any) -> Any:
+        return InventoryClient(self._name, **options)
+
+    def _make_blocking_client(self, **options: Any) -> Any:
+        transport = _open_udp_as_plugin if self._way == "blocking-in-loop" else "udp"
+        backend = "trio" if self._way == "blocking-trio" else "asyncio"
+        return sync.InventoryClient(self._name, transport=transport, backend=backend, **options)
+
+    async def tries_on_the_intended_path(self, till: Any) -> AsyncIterator[None]:
+        """Yield when the till is connected and idle, and has received one more mug.
+
+        If its next call should have borrowed the socket but found the loop awake, yield again.
+        """
+        for _ in range(_BORROWING_TRIES):
+            await till.receive({"MUG": 1}, timeout=_PATIENCE_S)
+            if self._way != "blocking-borrowed":
+                yield
+                return
+            before = till.borrowed_calls
+            yield
+            if till.borrowed_calls > before:
+                return
+        raise AssertionError("no caller has borrowed the socket")
 
     # --- Servers ------------------------------------------------------------------------------
 
@@ -357,6 +384,25 @@ class ClusterShop(Shop):
         self._network.loses_replies = False
         self._network.cut_off.clear()
 
+    @contextmanager
+    def repairing_network_after(self, seconds: float) -> Iterator[anyio.Event]:
+        """Repair the network after this time and set the event, or else when the block ends."""
+        repaired = anyio.Event()
+        waiting = anyio.CancelScope()
+
+        async def repair_later() -> None:
+            with waiting:
+                await anyio.sleep(seconds)
+                self.repair_network()
+                repaired.set()
+
+        self._tasks.start_soon(repair_later)
+        try:
+            yield repaired
+        finally:
+            waiting.cancel()
+            self.repair_network()
+
     async def crash(self, *servers: MemoryServer) -> None:
         """Cut the power of these servers at once. They lose all writes that were not synced."""
         images = {server: self._disk.image(self._data_dir(server)) for server in servers}
@@ -383,6 +429,34 @@ class ClusterShop(Shop):
         """Change the number of mugs in the memory of a running server."""
         await self.wait_until_applied(self._newest_seq())
         server.cluster._engine.machine._tables.level("MUG", "main").on_hand += 64
+
+
+class PartitionedShop(ClusterShop):
+    """A partitioned inventory, in which each server is a cluster of its own."""
+
+    def __init__(self, directory: Path, disk: Disk, way: str) -> None:
+        assert partition_number("MUG", _PARTITIONS) != partition_number("CUP", _PARTITIONS)
+        super().__init__(directory, disk, way, _PARTITIONS)
+        self._names = [f"{self._name}-{server.name}" for server in self.servers]
+
+    def _make_server(self, server: MemoryServer) -> Cluster:
+        number = self.servers.index(server)
+        return Cluster(
+            self._names[number],
+            data_dir=self._data_dir(server),
+            bind="{}:{}".format(*server.address),
+            transport=self._network.open_transport,
+            key=_CLUSTER_KEY,
+            seed=number,
+            expect=1,
+            **self._options | {"servers": [server.address]},
+        )
+
+    def _make_client(self, **options: Any) -> Any:
+        return PartitionedClient(self._names, **options)
+
+    def _make_blocking_client(self, **options: Any) -> Any:
+        return sync.PartitionedClient(self._names, transport="udp", **options)
 
 
 def _config() -> Config:

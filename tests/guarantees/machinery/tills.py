@@ -138,7 +138,7 @@ class HttpTill:
     def __init__(self, client: InventoryClient) -> None:
         self._transport = httpx.ASGITransport(make_app(client))
 
-    async def put_item(self, sku: str) -> Any:
+    async def put_item(self, sku: str, timeout: float = 0) -> Any:
         return await self._request("PUT", f"/items/{sku}", {})
 
     async def receive(self, lines: dict[str, int], **options: Any) -> Any:

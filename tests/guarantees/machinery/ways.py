@@ -18,6 +18,17 @@ SERVERS = ASYNC_CLIENTS
 
 EVERY_WAY = ("store", *CLUSTERS)
 
+PARTITIONED_CLIENTS = ("partitioned-asyncio", "partitioned-trio", "partitioned-blocking")
+"""Both kinds of `PartitionedClient`. "MUG" and "CUP" are in different partitions."""
+
+EVERY_CLIENT = (*ASYNC_CLIENTS, *BLOCKING_CLIENTS, "blocking-trio", *PARTITIONED_CLIENTS)
+"""Each client that takes a timeout. Those that are not in `EVERY_WAY` run only where named."""
+
+WITH_THREADS = (*BLOCKING_CLIENTS, "blocking-trio", "partitioned-blocking")
+"""The clients that have an event loop of their own, and so need real sockets."""
+
+SERVERS_ON_TRIO = ("trio", "partitioned-trio")
+
 SOON = 0.2
 """The timeout of a call that cannot succeed, in seconds of virtual time."""
 
