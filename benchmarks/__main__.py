@@ -5,6 +5,7 @@
     python -m benchmarks orders --report results        # only this part; keeps the others
     python -m benchmarks compare --peers etcd floor     # only the comparison with these peers
     python -m benchmarks workers --baseline ../old      # the goals, and gains over a checkout
+    python -m benchmarks workers --sync-ms 2            # on a simulated slower disk
 
 By default, the suite runs the parts that make up the report: orders compared with PostgreSQL and
 JetStream, worker processes, a long run, sizing, updates compared with other peers, failover, a slow
@@ -45,7 +46,7 @@ from typing import Any
 
 import anyio
 
-from benchmarks import chain_day, goals, machine, ratios, report, upgrade
+from benchmarks import chain_day, goals, machine, quiet, ratios, report, upgrade
 from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
@@ -53,9 +54,10 @@ from distinv.errors import DistinvError
 
 SETTINGS = (
     *("quick", "servers", "rounds", "curve_rounds", "seconds", "clients"),
-    *("election", "backend", "sealed"),
+    *("election", "backend", "sealed", "sync_ms", "wait"),
 )
 QUICK_ORDERS = 30_000
+SYNC_MS_MAX = 1_000
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -66,6 +68,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
     with TemporaryDirectory(dir=options.directory, prefix="stores-") as scratch:
         options = argparse.Namespace(**vars(options) | {"cache": options.cache or Path(scratch)})
         for name, part in parts_of(options.parts):
+            options.load_check = quiet.LoadCheck(options.wait)
+            await options.load_check.wait()
             run: dict[str, Any] = {
                 "date": date.today().isoformat(),
                 "commit": machine.commit(),
@@ -77,6 +81,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
                 results |= await part.measure(options)
             except* DistinvError as problems:
                 results["failed"][name] = str(first_of(problems))
+            run["busy_shares"] = options.load_check.busy_shares
             results["runs"][name] = run | {"took_s": round(perf_counter() - began)}
     return results
 
@@ -87,6 +92,8 @@ def show(results: dict[str, Any]) -> None:
     for name, part in parts_of(runs):
         print()
         show_part(name, part, results)
+        if warning := quiet.warning(runs[name]):
+            print(warning)
     if measured := list(ratios.measured(results)):
         print("\nother ratios, computed per round:")
         for label, figures in measured:
@@ -165,6 +172,21 @@ def make_parser() -> argparse.ArgumentParser:
         metavar="S",
         type=float,
         help="length of a round (default: 3, or 0.7 with --quick)",
+    )
+    parser.add_argument(
+        "--sync-ms",
+        metavar="MS",
+        type=float,
+        default=0,
+        help="orders, workers: simulate a slower disk by adding MS to each sync of every system",
+    )
+    parser.add_argument(
+        "--wait",
+        metavar="S",
+        type=float,
+        default=60,
+        help="total time that each part may wait for a quiet machine; "
+        "0 skips the check (default: 60)",
     )
     parser.add_argument(
         "--kills", metavar="N", type=int, help="leader kills (default: 50, or 3 with --quick)"
@@ -276,6 +298,13 @@ def read_options(arguments: list[str] | None = None) -> argparse.Namespace:
         options.parts
     ):
         parser.error("the peers' clients require asyncio; choose other parts for --backend trio")
+    if not 0 <= options.sync_ms <= SYNC_MS_MAX:
+        parser.error(f"--sync-ms must be between 0 and {SYNC_MS_MAX}")
+    if options.sync_ms and not set(options.parts) <= {"orders", "workers"}:
+        parser.error("--sync-ms applies only to the parts orders and workers; name one or both")
+    if options.wait < 0:
+        parser.error("--wait must not be negative")
+    options.load_check = quiet.LoadCheck(options.wait)
     options.curve_rounds = options.rounds or (1 if options.quick else 3)
     options.rounds = options.rounds or (2 if options.quick else 5)
     options.seconds = options.seconds or (0.7 if options.quick else 3.0)

@@ -188,8 +188,9 @@ async def by_backend(options: argparse.Namespace, points: Sequence[Point]) -> Ro
             command = [
                 *(sys.executable, "-m", "benchmarks", "updates", "--json", "--rounds", "1"),
                 *("--callers", str(CALLERS), "--seconds", str(options.seconds)),
-                *("--backend", str(point)),
+                *("--backend", str(point), "--wait", "0"),
             ]
+            await options.load_check.wait()
             done = await anyio.run_process(command, stderr=None)
             row = json.loads(done.stdout.splitlines()[-1])["rates"][0]
             names = [field.name for field in fields(load.Round)]

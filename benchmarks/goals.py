@@ -25,6 +25,8 @@ def markdown(results: dict[str, Any]) -> list[str]:
     data = results.get("workers")
     if not data or workers.TUNED in data["absent"]:
         return []
+    if data.get("sync_ms"):
+        return []  # These goals are for the real disk.
     rows = {(row["what"], row["peer"]): row for row in data["rows"]}
     heads = ["Workload", f"Rate / `{workers.TUNED}`", "Goal", "Verdict"]
     if (SHARED_CLIENT, workers.BASELINE) in rows:

@@ -20,7 +20,7 @@ from typing import Any, TypeAlias
 import anyio
 from attrs import define, field, frozen
 
-from benchmarks import turns
+from benchmarks import sync_delay, turns
 from benchmarks.figures import show_figures
 from benchmarks.history import LINES, ORDERS, History, Order, new_order, past_order
 from benchmarks.peers import STOCK_SYSTEMS
@@ -165,9 +165,11 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             books = Books(history.orders)
             await books.open(servers)
             await books.sell_last_units(servers)
+            sync_delay.slow_down(servers.pids)
             await books.warm_up(servers, options.seconds)
             for workload, loops in rounds[system.name].items():
                 loops[number] = await books.run(servers, workload, options.seconds)
+                sync_delay.check_latency(loops[number].p50_ms, options.sync_ms)
             await books.compare(servers)
 
     systems = list(STOCK_SYSTEMS.values())
@@ -175,7 +177,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         if not system.missing():
             await system.prepare(history)
     absent = await turns.in_turns(systems, options, len(WORKLOADS) + 1, take_turn)
-    return {"orders": summarize(systems, rounds, absent, history)}
+    return {"orders": summarize(systems, rounds, absent, history) | {"sync_ms": options.sync_ms}}
 
 
 def summarize(
@@ -207,6 +209,8 @@ def show(found: dict[str, Any]) -> None:
         "Each order is atomic, applied once per key, and synced by two of three servers.\n"
         f"Each system starts with {data['history']:,} orders. A checkout counts as one order."
     )
+    if note := sync_delay.note(data):
+        print(note)
     show_rows(data)
 
 
@@ -240,6 +244,8 @@ def markdown(found: dict[str, Any]) -> Iterator[str]:
     others = [name for name in data["peers"] if name != "distinv"]
     rows = {(row["what"], row["peer"]): row for row in data["rows"]}
     heads = ["Orders per second", *data["peers"], *(f"distinv / {name}" for name in others)]
+    if note := sync_delay.note(data):
+        yield from (note, "")
     yield f"| {' | '.join(heads)} |"
     yield "|---" * len(heads) + "|"
     for what in dict.fromkeys(row["what"] for row in data["rows"]):

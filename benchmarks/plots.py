@@ -14,6 +14,7 @@ import matplotlib.pyplot as plt
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
+from benchmarks import sync_delay
 from benchmarks.compare import READERS
 from benchmarks.gap import WRITERS
 from benchmarks.turns import QUANTILES
@@ -111,7 +112,7 @@ def shipped(results: Results, axes: Axes) -> None:
     middle = (len(names) - 1) / 2 / (len(names) + 1)
     axes.set_yticks([group + middle for group in range(len(workloads))], workloads)
     axes.invert_yaxis()
-    axes.set(xlabel="orders per second")
+    axes.set(xlabel=f"orders per second\n{sync_delay.note(data)}".strip())
     axes.set_title("Order throughput (servers and callers on one machine)")
     axes.legend(fontsize="small")
 

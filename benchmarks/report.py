@@ -11,7 +11,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from benchmarks import machine, orders, ratios
+from benchmarks import machine, orders, quiet, ratios
 from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, parts_of, show_part
 
@@ -92,6 +92,7 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
     )
     if "orders" in results:
         yield from ("", "## Summary: distinv and PostgreSQL", "", *orders.markdown(results))
+        yield from load_warning(results["runs"]["orders"])
     if measured := list(ratios.measured(results)):
         yield from ("", "## Other ratios", "", "| Comparison | Ratio per round |", "|---|---|")
         for label, figures in measured:
@@ -104,10 +105,16 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
         lines = [line.rstrip() for line in text.getvalue().strip("\n").splitlines()]
         heading = f"{TITLES[name]} (`{name}`)" if name in TITLES else f"`{name}`"
         yield from ("", f"## {heading}", "", origin(results["runs"][name]))
+        yield from load_warning(results["runs"][name])
         yield from ("", "```text", *lines, "```")
         for picture in pictures:
             if picture == f"{name}.svg" or picture.startswith(f"{name}-"):
                 yield from ("", f"![{name}]({picture})")
+
+
+def load_warning(run: dict[str, Any]) -> Iterator[str]:
+    if warning := quiet.warning(run):
+        yield from ("", f"**{warning}**")
 
 
 def origin(run: dict[str, Any]) -> str:

@@ -6,22 +6,19 @@ Each round starts a new cluster. With `--baseline`, another checkout's servers a
 from __future__ import annotations
 
 import argparse
-import os
 import random
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from time import perf_counter
 from typing import Any
-from unittest.mock import patch
 
 import anyio
 
+from benchmarks import sync_delay
 from benchmarks.figures import longest_gap_ms, show_figures, summary
 from benchmarks.history import LINES, new_order
 from benchmarks.load import WARM_UP_S, stock_up
 from benchmarks.machine import REPOSITORY
-from benchmarks.peers.api import PeerFailed, calling
-from benchmarks.peers.programs import missing_dependency
+from benchmarks.peers.api import calling
 from benchmarks.stores import arguments_of
 from benchmarks.workload import PLENTY, SKUS
 from distinv import DistinvError, InventoryClient
@@ -98,31 +95,22 @@ async def run_round(
     return found
 
 
-async def build_library(directory: str) -> dict[str, str]:
-    """Compile `slow_disk.c`, and return the environment variables that load it."""
-    if reason := missing_dependency(["cc"], apt="gcc"):
-        raise PeerFailed(reason)
-    source, library = Path(__file__).with_suffix(".c"), f"{directory}/slow_disk.so"
-    flags = ["-shared", "-fPIC", f"-DDELAY_MS={DELAY_MS}"]
-    await anyio.run_process(["cc", *flags, "-o", library, source], stderr=None)
-    return {"LD_PRELOAD": library, "SLOW_DISKS": directory}
-
-
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     checkouts = {"distinv": REPOSITORY, "baseline": options.baseline}
     rounds: dict[str, list[dict[str, float]]] = {name: [] for name in checkouts if checkouts[name]}
-    with (
-        TemporaryDirectory(dir=options.directory, prefix="slow-disk-") as scratch,
-        patch.dict(os.environ, await build_library(scratch)),
+    async with (
+        anyio.TemporaryDirectory(dir=options.directory, prefix="slow-disk-") as scratch,
+        sync_delay.preloaded(DELAY_MS, scratch) as markers,
     ):
         for number, name in enumerate(list(rounds) * options.rounds):
+            await options.load_check.wait()
             servers = ServerProcesses(
                 directory=Path(scratch, f"round-{number}"),
                 program=("-c", LAUNCHER, str(checkouts[name])),
                 log_level="warning",
             )
             async with servers, servers.client("shop") as inventory:
-                rounds[name].append(await run_round(servers, inventory, Path(scratch), options))
+                rounds[name].append(await run_round(servers, inventory, markers, options))
     return {"slow_disk": {"callers": max(options.callers or [CALLERS]), "rounds": rounds}}
 
 

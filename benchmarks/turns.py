@@ -17,6 +17,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 import anyio
 from attrs import asdict, frozen
 
+from benchmarks import sync_delay
 from benchmarks.figures import quantile, summary
 from benchmarks.load import WARM_UP_S
 from benchmarks.machine import cpu_us, family_cpu_us
@@ -77,10 +78,12 @@ async def in_turns(
         for system in present[first:] + present[:first]:
             if system.name in absent:
                 continue
+            await options.load_check.wait()
             try:
                 with TemporaryDirectory(dir=options.directory, prefix="peer-") as directory:
                     with anyio.fail_after(timeout_s):
-                        await take_turn(system, number, Path(directory))
+                        async with sync_delay.on_every_server(options.sync_ms, options.directory):
+                            await take_turn(system, number, Path(directory))
             except Exception as error:  # Each system's client has its own exception types.
                 if system.name == "distinv":
                     raise

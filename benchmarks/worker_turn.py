@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import multiprocessing
 import random
+import runpy
 import sys
 import time
 from array import array
@@ -34,6 +35,9 @@ from benchmarks.stores import arguments_of
 from benchmarks.workload import SKUS
 from distinv.config import Config
 from distinv.sync import InventoryClient, LiveStock
+
+# An older checkout lacks this module, so it is loaded by its path.
+slow_down = runpy.run_path(str(Path(__file__).with_name("sync_delay.py")))["slow_down"]
 
 ORDERS, READS, PAGES = "orders", "linearizable reads", "LiveStock reads"
 SHARED_CLIENT = f"orders, {ONE_LINE.callers} callers on one client"
@@ -203,6 +207,7 @@ async def take_turn(
         books = Books(history.orders)
         await books.open(servers)
         await books.sell_last_units(servers)
+        slow_down(servers.pids)
         await books.warm_up(servers, seconds)
         found = {SHARED_CLIENT: asdict(await books.run(servers, ONE_LINE, seconds))}
         await request(pipes, connector(servers))

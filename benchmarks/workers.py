@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 import anyio
 from attrs import frozen
 
-from benchmarks import turns, worker_turn
+from benchmarks import sync_delay, turns, worker_turn
 from benchmarks.figures import show_figures, summary
 from benchmarks.history import LINES, History
 from benchmarks.machine import REPOSITORY
@@ -68,7 +68,11 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         Contender("distinv", Distinv()),
         Contender(TUNED, POSTGRESQL_EARLY, modules=("psycopg",)),
     ]
-    about: dict[str, Any] = {"rounds": options.rounds, "history": history.orders}
+    about: dict[str, Any] = {
+        "rounds": options.rounds,
+        "history": history.orders,
+        "sync_ms": options.sync_ms,
+    }
     if options.baseline:
         contenders.append(Contender(BASELINE, Distinv(), options.baseline))
         project = tomllib.loads((options.baseline / "pyproject.toml").read_text("utf-8"))
@@ -77,7 +81,11 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
     async def take_turn(contender: Contender, number: int, directory: Path) -> None:
         output = await contender.run(history, directory.resolve(), options.seconds)
-        rounds[contender.name].append(json.loads(output))
+        turn: Turn = json.loads(output)
+        for workload in worker_turn.WORKLOADS:
+            if workload.kind == worker_turn.ORDERS:
+                sync_delay.check_latency(turn[workload.name]["p50_ms"], options.sync_ms)
+        rounds[contender.name].append(turn)
 
     for contender in contenders:
         if not contender.missing():
@@ -119,6 +127,8 @@ def show(found: dict[str, Any]) -> None:
         f"Median (min-max) of {data['rounds']} interleaved rounds.\n"
         "rate ratio, p99 ratio: distinv / peer, computed per round."
     )
+    if note := sync_delay.note(data):
+        print(note)
     if BASELINE in data:
         print(f"The baseline is distinv {data[BASELINE]}.")
     print(f"\n{'':<18}{'calls/s':>28}{'p50 µs':>26}{'p99 µs':>28}", end="")

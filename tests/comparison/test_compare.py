@@ -65,7 +65,9 @@ def run(monkeypatch, run_in_virtual_time):
     def run(*peers: Fake) -> dict[str, Any]:
         monkeypatch.setattr(compare, "PEERS", {peer.name: peer for peer in peers})
         monkeypatch.setattr(compare, "SETTLE_S", 0)
-        options = read_options(["compare", "--callers", "2", "--rounds", "2", "--seconds", "0.01"])
+        options = read_options(
+            ["compare", "--callers", "2", "--rounds", "2", "--seconds", "0.01", "--wait", "0"]
+        )
         return run_in_virtual_time(compare.measure, options)
 
     return run

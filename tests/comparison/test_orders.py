@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -14,11 +14,11 @@ import anyio
 import pytest
 from attrs import define, field
 
-from benchmarks import orders, report
+from benchmarks import orders, report, sync_delay
 from benchmarks.__main__ import read_options
 from benchmarks.history import History, Order, past_order
 from benchmarks.peers import STOCK_SYSTEMS
-from benchmarks.peers.api import Promises, Ship
+from benchmarks.peers.api import PeerFailed, Promises, Ship
 from benchmarks.workload import PLENTY, SKUS
 
 pytestmark = pytest.mark.slow
@@ -84,7 +84,7 @@ class Fake:
 
 @pytest.fixture
 def run(monkeypatch, run_in_virtual_time, tmp_path):
-    def run(*systems: Fake) -> dict[str, Any]:
+    def run(*systems: Fake, sync_ms: float = 0) -> dict[str, Any]:
         monkeypatch.setattr(orders, "STOCK_SYSTEMS", {system.name: system for system in systems})
         options = read_options(
             [
@@ -97,6 +97,7 @@ def run(monkeypatch, run_in_virtual_time, tmp_path):
                 "5",
                 "--cache",
                 str(tmp_path),
+                *("--wait", "0", "--sync-ms", str(sync_ms)),
             ]
         )
         return run_in_virtual_time(orders.measure, options)
@@ -139,6 +140,17 @@ def test_system_that_fails_the_order_check_is_excluded_from_the_comparison(
     assert reason in found["orders"]["absent"]["other"]
     assert {row["peer"] for row in found["orders"]["rows"]} == {"distinv"}
     assert not orders.succeeded(found)
+
+
+def test_simulated_disk_is_stated_and_must_slow_the_orders(run, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(sync_delay, "on_every_server", lambda *_: nullcontext())
+    found = run(Fake("distinv"), sync_ms=2)
+    note = "Simulated disk: each sync of every system is delayed by 2 ms."
+    assert note in orders.markdown(found)
+    orders.show(found)
+    assert note in capsys.readouterr().out
+    with pytest.raises(PeerFailed, match="but a sync takes 8 ms"):
+        run(Fake("distinv"), sync_ms=8)
 
 
 def test_orders_have_random_keys_and_a_reference(run) -> None:

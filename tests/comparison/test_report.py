@@ -129,6 +129,14 @@ def test_goals_need_the_comparison_with_postgresql() -> None:
     assert goals.markdown(worker_results({"distinv": [70]})) == []
 
 
+def test_simulated_disk_is_stated_and_has_no_goals(capsys: pytest.CaptureFixture[str]) -> None:
+    results = worker_results({"distinv": [70], workers.TUNED: [100]})
+    results["workers"] |= {"sync_ms": 2, "rounds": 1}
+    assert goals.markdown(results) == []
+    workers.show(results)
+    assert "Simulated disk" in capsys.readouterr().out
+
+
 def test_goals_show_the_gain_over_the_baseline_per_round() -> None:
     rates = {"distinv": [10, 40, 80], workers.TUNED: [20, 80, 160], "baseline": [5, 40, 20]}
     head, _, first, *_ = goals.markdown(worker_results(rates))
@@ -177,7 +185,7 @@ def test_failing_part_does_not_stop_other_parts(
 
     for name in ("first", "second"):
         monkeypatch.setitem(PARTS, name, Part(name))
-    monkeypatch.setattr("sys.argv", ["benchmarks", "first", "second"])
+    monkeypatch.setattr("sys.argv", ["benchmarks", "first", "second", "--wait", "0"])
     assert main() == 1
     shown = capsys.readouterr().out
     assert "first FAILED: server-1 ended" in shown
@@ -194,6 +202,9 @@ def test_gap_timeline_groups_responses_into_buckets() -> None:
         (["speed"], "unknown part 'speed'; choose from: orders"),
         (["compare", "--peers", "mongodb"], "unknown peer 'mongodb'; choose from: distinv"),
         (["workers", "--baseline", "nowhere"], "expected a checkout of distinv"),
+        (["gap", "--sync-ms", "2"], "--sync-ms applies only to the parts orders and workers"),
+        (["workers", "--sync-ms", "-1"], "--sync-ms must be between"),
+        (["--wait", "-1"], "--wait must not be negative"),
         (["gap", "--backend", "trio"], "the peers' clients require asyncio"),
     ],
 )

@@ -50,7 +50,7 @@ def short_waits(quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch)
 
 @pytest.fixture
 def run(run_main: Run) -> Run:
-    return partial(run_main, benchmarks, "--rounds", 1)
+    return partial(run_main, benchmarks, "--rounds", 1, "--wait", 0)
 
 
 @pytest.mark.slow
@@ -77,7 +77,7 @@ def test_gap_benchmark_measures_leader_kill(run: Run) -> None:
 @pytest.mark.slow
 def test_curve_reports_every_point() -> None:
     """Call `measure` directly, because `main` fails if a slow machine yields an empty round."""
-    options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1"])
+    options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1", "--wait", "0"])
     found = anyio.run(benchmarks.measure, options)
     assert found["failed"] == {}
     rows = found["lines"]["rows"]
@@ -191,7 +191,9 @@ def test_long_day_reports_every_stretch_and_the_maintenance(run: Run) -> None:
 @pytest.mark.slow
 def test_workers_benchmark_measures_every_goal_and_a_baseline() -> None:
     """Call `measure` directly, because `main` fails if PostgreSQL is not installed."""
-    small = ["--rounds", "1", "--seconds", "0.5", "--orders", "100"]
+    small = ["--rounds", "1", "--seconds", "0.5", "--orders", "100", "--wait", "0"]
+    if shutil.which("cc"):
+        small += ["--sync-ms", "2"]  # A system fails unless the delay reaches all of its servers.
     options = benchmarks.read_options(["workers", "--baseline", str(ROOT), *small])
     found = anyio.run(benchmarks.measure, options)
     assert found["failed"] == {}
