@@ -199,7 +199,9 @@ class Site:
             return
         # A view that needs the stock reports the error.
         with suppress(DistinvError), anyio.move_on_after(_LOADING_S):
-            if not self._has_waited or any(server.reachable for server in stock.servers):
+            if any(server.reachable for server in stock.servers):
+                await stock.wait(timeout=_LOADING_S)  # Loading can outlast the client's timeout.
+            elif not self._has_waited:
                 await stock.wait()
         self._has_waited = True
 
