@@ -26,9 +26,7 @@ IMPORTER = [*sorted((PACKAGE / "files").rglob("*.py")), PACKAGE / "layout.py"]
 ROLES = {role for kind in FILE_KINDS for role in kind.wanted.all}
 
 _WITHOUT_PAGE_TEXTS = {"text_options.py", "headings.py", "topics.py", "words.py", "spellings.py"}
-_TAKES_NO_TEXT = re.compile(
-    r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset|words_of", re.DOTALL
-)
+_TAKES_NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset", re.DOTALL)
 """Matches the functions that take patterns, log messages, lists of words and SQL."""
 _NEVER_ON_THE_PAGE = re.compile(
     "|".join(
@@ -37,7 +35,8 @@ _NEVER_ON_THE_PAGE = re.compile(
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
             "counted since",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
-            r"column | \(negative\)| - at `\$\.",  # The syntax of layouts, and of msgspec's errors.
+            r"column | \((negative|subheading)\)",  # The syntax of layouts.
+            r" - at `\$\.",  # The syntax of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
             SkipRule().reason,  # This is passed to `term`.
             r" with `|choose one of | similar answers|; or ",  # Advice about options.
