@@ -266,6 +266,17 @@ def test_leader_transfers_leadership_if_its_clock_is_wrong() -> None:
     assert any("clock differs" in line for line in leader.log_lines)
 
 
+def test_new_leader_with_a_wrong_clock_waits_to_learn_who_is_leaving() -> None:
+    cluster = CoreCluster()
+    cluster[1].skew_us = 60_000 * MS
+    cluster[1].restart()
+    leader = cluster.elect(1)
+    leader.submit(1)
+    cluster.run(20)
+    assert any("clock differs" in line for line in leader.log_lines)
+    assert cluster.leader is leader
+
+
 def test_lagging_server_is_not_chosen_for_its_better_clock() -> None:
     """Repeated transfers to the lagging server would block all clients, although another server has
     caught up.

@@ -12,7 +12,7 @@ import pytest
 
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import ConfigError
-from distinv.wire.key_file import fingerprint_of, load_key, load_secret, new_key
+from distinv.wire.key_file import content_or_path, fingerprint_of, load_key, load_secret, new_key
 from distinv.wire.keyring import make_credential
 
 KEY = bytes(range(32))
@@ -139,3 +139,15 @@ def test_fingerprint_of_accepts_a_key_a_file_or_a_fingerprint(tmp_path: Path) ->
     assert fingerprint != fingerprint_of(bytes(32))
     assert fingerprint_of(str(written(tmp_path, KEY))) == fingerprint
     assert fingerprint_of("ABCDEF01") == "abcdef01"
+
+
+def test_text_is_taken_for_content_only_if_it_is_a_secret() -> None:
+    assert load_key(content_or_path(KEY.hex())) == KEY
+    assert content_or_path("shop.key") == "shop.key"
+
+
+@pytest.mark.parametrize("name", [KEY.hex()[:-1], "secret\0"])
+def test_name_that_may_be_a_damaged_key_is_not_repeated(name: str) -> None:
+    with pytest.raises(ConfigError, match="not shown") as raised:
+        load_key(name)
+    assert name not in str(raised.value)
