@@ -67,7 +67,7 @@ class Table:
     notes: list[str] = field(factory=list)
     """Notes for the import report on how the file was read."""
     doubts: list[Question] = field(factory=list)
-    """What the latest reading did not understand. This is reported, but stops nothing."""
+    """Questions about unrecognized columns and texts. They do not stop the import."""
     title_doubts: list[Question] = field(factory=list)
     """The doubts about the sheet's name, with which every reading starts."""
     digest: str = ""

@@ -212,21 +212,30 @@ def ask_if_loose_units(
     if packs.subject != "packs" or not used or not packs.may_hold_quantities:
         return None
     sizes = next((column for column in others if _may_hold_pack_sizes(column)), None)
-    is_loose = words_for("topic_loose").matches(used)
-    if sizes is None and not is_loose:
-        return None  # A `Qty` of 1 may well come in 3 cartons.
     if not packs.differing_rows:  # The stock is kept in packs.
         return None
+    return _ask_about_packs(packs, sizes) if _quantity_omits_packs(packs, sizes, file) else None
+
+
+def _quantity_omits_packs(
+    packs: ColumnSummary, sizes: ColumnSummary | None, file: FileSummary
+) -> bool:
+    """Return whether the quantities are too small to include the contents of the packs."""
+    is_loose = words_for("topic_loose").matches(packs.quantity_heading)
     counts = {row: count for row, count in packs.first_numbers.items() if count >= 1}
+    if not counts:
+        return False
     units = {row: abs(file.first_quantities.get(row, 0)) for row in counts}
-    if sizes is None:
-        is_rest = 2 * sum(units[row] < counts[row] for row in counts) > len(counts)
-    else:
-        size = {row: sizes.first_numbers.get(row, 1) for row in counts}
-        # The last pack need not be full, but it would be in some line.
-        has_empty_pack = any(units[row] <= (counts[row] - 1) * size[row] for row in counts)
-        is_rest = has_empty_pack or (is_loose and all(units[row] < size[row] for row in counts))
-    return _ask_about_packs(packs, sizes) if counts and is_rest else None
+    if sizes is None:  # The heading must agree, because a `Qty` of 1 may come in 3 cartons.
+        short_lines = sum(units[row] < counts[row] for row in counts)
+        return is_loose and 2 * short_lines > len(counts)
+    has_full_pack = False
+    for row, count in counts.items():
+        size = sizes.first_numbers.get(row, 1)
+        if units[row] <= (count - 1) * size:  # One of the packs would be empty.
+            return True
+        has_full_pack |= units[row] >= size
+    return is_loose and not has_full_pack
 
 
 def _may_hold_pack_sizes(column: ColumnSummary) -> bool:

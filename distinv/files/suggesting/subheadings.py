@@ -89,15 +89,20 @@ class Subheadings:
             return ""
         if self._amount in row.values and text[0].isdigit():  # This is like `3 pcs`.
             return ""
+        return "" if self._may_list_item(sku, filled) else text
+
+    def _may_list_item(self, sku: str, filled: Sequence[str]) -> bool:
+        """Return whether a line with these filled cells may be an item that lacks its quantity."""
         is_one_word = " " not in sku
         if is_one_word and any(map(str.isdigit, sku)):
-            return ""
+            return True
         # An item without a quantity is common in a stock list, but rare among movements.
         is_movement = self._table.wanted.subject == "changes"
-        if len(filled) > 1:
-            has_numbers = any(number_of(cell) is not None for cell in filled)
-            return text if is_movement and sku and not sku.isupper() and not has_numbers else ""
-        return "" if is_one_word and sku.isupper() and not is_movement else text
+        if len(filled) == 1:
+            return is_one_word and sku.isupper() and not is_movement
+        if not is_movement or not sku or sku.isupper():
+            return True
+        return any(number_of(cell) is not None for cell in filled)
 
     def _excludes_lines(self, text: str) -> bool:
         """Return whether a text is recognized. Like a heading, it must have only known words."""
