@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -168,7 +167,8 @@ def test_serve_fails_if_its_data_directory_is_removed(
     """Otherwise the server would acknowledge writes that a restart could not find."""
     with serving(tmp_path, "--json", program=quick_program) as process:
         events_until(process, "ready")
-        shutil.rmtree(tmp_path / "node")
+        # Deleting the files one by one would race with the server, which creates new ones.
+        (tmp_path / "node").rename(tmp_path / "trash")
         process.terminate()
         out, log = process.communicate(timeout=DEADLINE_S)
     assert process.returncode == 3
