@@ -39,6 +39,11 @@ class Commits(Protocol):
 class Committer(Protocol):
     """The interface through which a driver submits its writes."""
 
+    @property
+    def is_blocking(self) -> bool:
+        """Whether the next `submit` is likely to wait for the disk."""
+        ...
+
     def submit(self, write_id: int, records: Sequence[Record]) -> bool:
         """Start a write, and return whether it is already durable. If not, `done` reports it."""
         ...
@@ -73,6 +78,12 @@ class StorageThread:
         self._thread = threading.Thread(target=self._run, name="distinv-storage", daemon=True)
         self._thread.start()
 
+    @property
+    def is_blocking(self) -> bool:
+        is_fast = self._average_s < self._inline_s and monotonic() >= self._inline_from
+        is_idle = self._queued_id == self._finished_id
+        return is_fast and is_idle
+
     def submit(self, write_id: int, records: Sequence[Record]) -> bool:
         """Commit or queue `records` after all earlier writes. Write ids must increase.
 
@@ -80,9 +91,7 @@ class StorageThread:
         """
         if self._is_over:
             return False
-        is_fast = self._average_s < self._inline_s and monotonic() >= self._inline_from
-        is_idle = self._queued_id == self._finished_id
-        if is_fast and is_idle and self._committing.acquire(blocking=False):
+        if self.is_blocking and self._committing.acquire(blocking=False):
             try:
                 return self._commit(records)
             finally:
@@ -154,6 +163,7 @@ class StorageInline:
     """
 
     __slots__ = ("_done", "_has_ended", "_storage")
+    is_blocking = False
 
     def __init__(self, storage: Commits, done: Callable[[int | StorageError], None]) -> None:
         self._storage = storage

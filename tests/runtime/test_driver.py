@@ -15,6 +15,7 @@ from support.configs import with_timing
 from support.polling import DEADLINE_S
 
 from distinv import Config
+from distinv._util.work import report_work
 from distinv.config import Limits
 from distinv.core.events import LogMessage, Write
 from distinv.entry import NO_BALLOT, ORIGIN, SnapshotHead, VoterSet
@@ -598,3 +599,51 @@ async def test_unexpected_exception_ends_the_loop_and_is_stored() -> None:
         with anyio.fail_after(DEADLINE_S), pytest.raises(ZeroDivisionError):
             await bench.driver.wait_until(lambda: False)
     assert isinstance(bench.driver.failure, ZeroDivisionError)
+
+
+async def steps_of_a_turn(monkeypatch, *, leads=True, blocks=True, apply_us=0) -> list[str]:
+    """Run a turn with a new write and a committed entry, which causes a reply and another write."""
+    steps = []
+    async with Bench(in_memory=True) as bench:
+        engine = bench.engine
+        await bench.until("received", b"beacon")
+        now = monotonic_us()
+
+        def apply_more(started_at, most):
+            nonlocal now
+            now += apply_us
+            report_work()
+            steps.append("applied")
+            engine.to_apply = 0
+            engine.receive(b"reply", PEER, now)
+            engine.next_turn = {"write": Write(5, ("second write",))}
+            return 1
+
+        monkeypatch.setattr("distinv.runtime.driver.monotonic_us", lambda: now)
+        monkeypatch.setattr("distinv.runtime.long_turns.signs_of_life", lambda *_: [])
+        monkeypatch.setattr("distinv.runtime.driver.StorageInline.is_blocking", blocks)
+        bench.storage.commit = steps.extend
+        bench.transport.send = lambda datagrams: steps.append(datagrams[0][1].decode())
+        engine.apply_more = apply_more
+        engine.node.serving = leads
+        engine.to_apply = 1
+        engine.next_turn = {"write": Write(4, ("write",))}
+        engine.receive(b"append", PEER, now)
+        bench.driver.wake()
+        await bench.until("persisted", 5)
+    return steps
+
+
+async def test_leader_replies_before_it_waits_for_the_disk(monkeypatch) -> None:
+    steps = await steps_of_a_turn(monkeypatch)
+    assert steps == ["append", "applied", "reply", "write", "second write"]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [{"apply_us": 10_000}, {"leads": False}, {"blocks": False}],
+    ids=["large command", "follower", "storage thread"],
+)
+async def test_write_does_not_wait_for_the_entry(monkeypatch, case) -> None:
+    steps = await steps_of_a_turn(monkeypatch, **case)
+    assert steps == ["append", "write", "applied", "reply", "second write"]
