@@ -292,7 +292,6 @@ class Endpoint:
         chunk = self._unordered(body)
         if chunk is not None:
             known.urgent.append(chunk)
-            known.wake_at = 0
 
     def send_to(self, address: Address, body: bytes, now: int, seal: Seal | None = None) -> None:
         """Send an unordered message to whichever process listens at `address`.
@@ -341,6 +340,12 @@ class Endpoint:
         known = self._peers.get(peer)
         if known is not None:
             known.is_client = True
+
+    def expect_reply(self, peer: NodeId, now: int) -> None:
+        """Let the reply to the message that has just arrived carry its acknowledgement."""
+        known = self._peers.get(peer)
+        if known is not None:
+            known.expect_reply(now)
 
     def suspend(self, peer: NodeId) -> None:
         """Hold back ordered messages to `peer` until it sends something again."""
@@ -423,7 +428,7 @@ class Endpoint:
                 due_at = peer.hello_at  # Messages wait until the handshake is complete.
             else:
                 address = peer.address
-                if address is not None and peer.wake_at <= now:
+                if address is not None and (peer.urgent or peer.wake_at <= now):
                     if peer.path.unproven:
                         self._probe_path(peer, address, now, out)
                     for body in peer.flush(now):

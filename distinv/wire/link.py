@@ -424,6 +424,10 @@ class LinkReceiver:
         self.ack_at = NEVER
         """Deadline of the delayed acknowledgement. It may be piggybacked earlier."""
         self._unacknowledged_bytes = 0
+        self._request_at: int | None = None
+        """Arrival time of the request whose reply should carry the pending acknowledgement."""
+        self._reply_us = 0
+        """Smoothed time for which such requests have waited for their acknowledgements."""
         self._stream = StreamReader(self._limits.message_bytes)
 
     # --- receiving --------------------------------------------------------------------------
@@ -489,11 +493,29 @@ class LinkReceiver:
 
     # --- acknowledgements -------------------------------------------------------------------
 
+    def expect_reply(self, now: int) -> None:
+        """Delay the pending acknowledgement so that a reply of the usual speed can carry it.
+
+        A separate acknowledgement would cost a datagram, and wake the sender for nothing. The
+        sender measures the same waits, and probes only after twice their average. The delay ends
+        well before its retransmission timeout, and further data or a probe shortens it again.
+        """
+        if self._request_at is not None or not now < self.ack_at < NEVER:
+            return
+        self._request_at = now
+        delay_us = min(self._reply_us * 3 // 2, self._timing.link_retransmit_us // 2)
+        if delay_us > self._timing.link_ack_us:
+            self.ack_at = now + delay_us
+
     def take_ack(self, now: int) -> bytes:
         """Return an Ack chunk that lists the gaps due for retransmission.
 
         If the stream is unreadable, return a `RejectStream` chunk instead.
         """
+        if self._request_at is not None:
+            waited_us = min(now, self.ack_at) - self._request_at  # A stall is not a usual wait.
+            self._reply_us += (waited_us - self._reply_us) // 8
+            self._request_at = None
         self.ack_at = NEVER
         self._unacknowledged_bytes = 0
         if self._stream.broken:

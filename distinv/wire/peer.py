@@ -72,9 +72,9 @@ class Peer:
         self.pending_hello: PendingHello | None = None
         self._context = context
         self.wake_at = 0
-        """Time at which `flush` next has work to do, once the peer is connected.
+        """Time at which `flush` next has work apart from `urgent`, once the peer is connected.
 
-        Code that queues data for the peer must set this to 0.
+        Code that queues any other data for the peer must set this to 0.
         """
         self._begin_stream()
         self._receiver = LinkReceiver(0, context)
@@ -123,8 +123,12 @@ class Peer:
 
         Return False if the peer reports that our data is unreadable.
         """
+        self.suspended = False
+        if len(chunks) == 1 and type(chunks[0]) is Unordered:
+            bodies.append(chunks[0].body)
+            return True
         sender, receiver = self._sender, self._receiver
-        data = rejected = self.suspended = False
+        data = rejected = False
         for chunk in chunks:
             if type(chunk) is Data or type(chunk) is Announce:
                 if chunk.epoch > receiver.epoch:
@@ -154,6 +158,13 @@ class Peer:
         if self._receiver.ack_at < NEVER:
             self._receiver.ack_at = self.wake_at = now
 
+    def expect_reply(self, now: int) -> None:
+        """See `LinkReceiver.expect_reply`."""
+        receiver = self._receiver
+        receiver.expect_reply(now)
+        if self.wake_at:
+            self.wake_at = min(self._sender.wake_at, receiver.ack_at, receiver.ask_at)
+
     def take_probe(self, now: int) -> bytes | None:
         """Return the body of a path MTU probe if one is due. Call this before `flush`."""
         path = self.path
@@ -167,8 +178,10 @@ class Peer:
         Unordered messages go first, then the acknowledgement, then the stream. An acknowledgement
         that is not due yet is piggybacked on any other outgoing data.
         """
-        sender, receiver, room_bytes = self._sender, self._receiver, self.path.room_bytes
         chunks, self.urgent = self.urgent, []
+        if self.wake_at == NEVER and len(chunks) == 1 and len(chunks[0]) <= self.path.small_bytes:
+            return chunks  # The link is idle, as it is between heartbeats or short reads.
+        sender, receiver, room_bytes = self._sender, self._receiver, self.path.room_bytes
         if self.pending_hello is not None:
             chunks.insert(0, self.pending_hello.chunk)
             self.pending_hello = None
