@@ -229,9 +229,11 @@ def available(
         locations = (location,)
     _check_not_a_string("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
-    query: queries.Query = queries.SurplusQuery(text(sku), names, exact_int(keep))
+    query: queries.Query
     if type(keep) is int and not keep:  # Servers of earlier releases know only this query.
         query = queries.AvailableQuery(text(sku), names)
+    else:
+        query = queries.SurplusQuery(text(sku), names, exact_int(keep))
     return _prepare(query, options, lambda answer: int(answer.value))
 
 

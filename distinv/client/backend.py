@@ -351,6 +351,7 @@ class ClientBackend(Backend):
                 min_seq=min_seq,
                 patience_us=patience_us,
                 may_extend=may_extend,
+                is_cheap=prepared.query.is_cheap,
             )
         )
         assert completion.value is not None

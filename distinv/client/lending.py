@@ -222,6 +222,15 @@ class Lender(selectors.DefaultSelector):
             loan.call = loan.submit(session, now)
         except DistinvError:
             return None  # The loop will report the same error.
+        if session.traffic.short_reads.open:
+            if not self._try_short_read(offer, loan, now):
+                return None
+            for completion in session.completions:
+                if completion.call == loan.call:
+                    session.completions.remove(completion)
+                    session.router.on_prompt_response()
+                    return completion
+            now = monotonic_us()  # The datagram was not the answer, which may still come.
         resends_before = session.resends
         while True:
             datagrams = session.traffic.flush(now)
@@ -250,6 +259,25 @@ class Lender(selectors.DefaultSelector):
                 session.completions.remove(completion)
                 session.traffic.update_timers(now)
                 return completion
+
+    def _try_short_read(self, offer: _Offer, loan: Loan, now: int) -> bool:
+        """Send a short read, and receive once. Return False if the loop must take over.
+
+        The session was idle, so it has nothing else to send, and its timers can wait this long.
+        """
+        traffic = offer.session.traffic
+        socket = offer.socket
+        datagrams = traffic.short_reads.flush(now)
+        if len(datagrams) != 1 or datagrams[0][0] != offer.address:
+            loan.unsent = datagrams
+            return False
+        _, query = datagrams[0]
+        socket.send([query])
+        if socket.needs_loop or not self._wait(offer, loan, traffic.short_reads.due_at - now):
+            return False
+        for data, address in socket.receive(offer.address):
+            traffic.receive(data, address, monotonic_us())
+        return True
 
     def _wait(self, offer: _Offer, loan: Loan, wait_us: int) -> bool:
         """Wait for input on the lent socket. Return whether the caller may go on and read it.

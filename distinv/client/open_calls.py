@@ -46,7 +46,7 @@ class OpenCalls:
 
     def __init__(self) -> None:
         self.open: dict[int, OpenCall] = {}
-        """Pending calls by id, oldest first."""
+        """Pending calls by id, in order of registration."""
         self._deadlines: list[tuple[int, int]] = []
         """Heap of (deadline, id), for the calls that may expire before an older call.
 
@@ -63,9 +63,10 @@ class OpenCalls:
         return len(self.open)
 
     def enter(self, call: OpenCall) -> int:
-        """Register a call, and assign and return its id."""
-        call.id = self.next_id
-        self.next_id += 1
+        """Register a call, assign it an id unless it has one, and return the id."""
+        if not call.id:
+            call.id = self.next_id
+            self.next_id += 1
         in_order = call.deadline >= self._latest or not self.open
         self.open[call.id] = call
         if in_order:

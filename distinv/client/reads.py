@@ -50,6 +50,10 @@ _RETRY_REJECTED = (
 )
 
 
+def too_many_reads() -> Overloaded:
+    return Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
+
+
 class PendingRead(msgspec.Struct, eq=False):
     """A pending read or admin request. `id` is the request number on the wire."""
 
@@ -76,6 +80,8 @@ class PendingRead(msgspec.Struct, eq=False):
     This is stricter than `begun`, which is also set by a "no leader" response.
     """
     sent_at: int = 0
+    first_sent_at: int = 0
+    """Time at which the read was sent as a `ShortQuery`."""
     timeouts: int = 0
     """Number of consecutive timeouts of this request. Timeouts caused by a dead server are not
     counted.
@@ -154,12 +160,16 @@ class Reads:
     ) -> int:
         """Queue a read or an admin request, and return its id. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
-            raise Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
+            raise too_many_reads()
         read = PendingRead(
             linearizable, min_seq, body, deadline, self, 0, admin, patience_us, may_extend
         )
+        return self.enter(read)
+
+    def enter(self, read: PendingRead) -> int:
+        """Register and queue a read that has been admitted, and return its id."""
         call = self._calls.enter(read)
-        if patience_us:
+        if read.patience_us:
             self.long_polls += 1
         self.open[call] = self._queue_of(read).waiting[call] = read
         return call
@@ -208,6 +218,11 @@ class Reads:
     def in_flight(self) -> bool:
         """Whether any request awaits a response from the current server."""
         return bool(self._local.sent or self._strict.sent)
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether any request is waiting to be sent."""
+        return bool(self._local.waiting or self._strict.waiting)
 
     def next_query(self, now: int, *, local_only: bool = False) -> Query | AdminRequest | None:
         """Return the next request to send, or None if no queue can send now."""

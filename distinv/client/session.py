@@ -25,7 +25,7 @@ from distinv.client.admin.cluster_requests import (
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.context import Context
 from distinv.client.open_calls import Completion
-from distinv.client.reads import PendingRead
+from distinv.client.reads import PendingRead, too_many_reads
 from distinv.client.routing.servers import Server, host_and_port
 from distinv.client.stream import PendingCommand, StreamProgress
 from distinv.client.traffic import Traffic
@@ -53,6 +53,8 @@ class ClientSession:
         self._calls_max = context.limits.pending_commands + context.limits.pending_reads
         self._stream = traffic.stream
         self._reads = traffic.reads
+        self._reads_max = context.limits.pending_reads
+        self._short_reads = traffic.short_reads
 
     # --- Calls --------------------------------------------------------------------------------
 
@@ -77,18 +79,27 @@ class ClientSession:
         min_seq: int = 0,
         patience_us: int = 0,
         may_extend: bool = False,
+        is_cheap: bool = False,
     ) -> int:
         """Submit a read. The value of its completion is the encoded result.
 
         Reads may complete in any order. If `linearizable` is false, a single server answers from
         its own state once that state has reached `min_seq`. `patience_us` is how long the server
         may wait for new changes before it responds. With `may_extend`, the deadline moves while a
-        server reports progress. Raises Overloaded.
+        server reports progress. A query that `is_cheap` to repeat is sent as a short read if
+        possible. Raises Overloaded.
         """
-        self.router.wake(now)
-        return self._reads.submit(
-            query, linearizable, min_seq, deadline, patience_us=patience_us, may_extend=may_extend
+        reads = self._reads
+        if len(reads.open) + len(self._short_reads.open) >= self._reads_max:
+            raise too_many_reads()
+        read = PendingRead(
+            linearizable, min_seq, query, deadline, reads, 0, None, patience_us, may_extend
         )
+        server = self.router.settled_server
+        if is_cheap and server is not None and self._short_reads.send(server, read, now):
+            return read.id
+        self.router.wake(now)
+        return reads.enter(read)
 
     def admin_request(
         self,
@@ -167,6 +178,7 @@ class ClientSession:
         For a command or an admin request, return OutcomeUnknown if it may still take effect, and
         Unavailable otherwise.
         """
+        self._short_reads.open.pop(call, None)
         match self._calls.open.get(call):
             case PendingCommand() as command:
                 return self._stream.detach(command)
@@ -212,7 +224,9 @@ class ClientSession:
     @property
     def is_idle(self) -> bool:
         """Whether nothing is pending except long polls. Any thread may read this as a hint."""
-        return not self._stream.held and len(self._calls.open) == self._reads.long_polls
+        if self._stream.held or self._short_reads.open:
+            return False
+        return len(self._calls.open) == self._reads.long_polls
 
     @property
     def linked_address(self) -> Address | None:

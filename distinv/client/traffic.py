@@ -23,6 +23,7 @@ from distinv.client.history import HistoryCheck
 from distinv.client.reads import Reads
 from distinv.client.routing.router import Router
 from distinv.client.routing.servers import Server, host_and_port
+from distinv.client.short_reads import ShortReads
 from distinv.client.stream import CommandStream
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, DistinvError
@@ -49,6 +50,7 @@ from distinv.wire.messages import (
     Servers,
     SessionEnded,
     SessionOpened,
+    ShortAnswer,
     SnapshotPart,
     StatusReply,
 )
@@ -79,6 +81,7 @@ class Traffic:
         self.dialer = self.router.dialer
         self.stream = CommandStream(context, self.unavailable)
         self.reads = Reads(context, self.unavailable)
+        self.short_reads = ShortReads(context, self.reads, self.history)
         self.polls = Polls(context, self.unavailable)
         self.closer = SessionCloser(context, self.unavailable)
         self.snapshots = SnapshotChannel(endpoint, timing, limits, self.router.ping)
@@ -93,6 +96,7 @@ class Traffic:
             Reply: self._on_reply,
             Replies: self._on_replies,
             Answer: self._on_answer,
+            ShortAnswer: self._on_answer,
             RequestNotAppended: self._on_not_appended,
             QueryFailed: self._on_query_failed,
             HistoryAnswer: self._on_history_answer,
@@ -115,6 +119,7 @@ class Traffic:
 
     def end_all(self, now: int) -> None:
         """Fail all pending calls as if their deadlines had passed."""
+        self.short_reads.move_all_to_link()
         for call in [*self._calls.open.values()]:
             call.expire(now)
 
@@ -145,6 +150,7 @@ class Traffic:
             self.history.on_paused(now)
         self._endpoint.on_deadline(now)
         self._take_events(now)
+        self.short_reads.on_deadline(now)
         self._calls.expire(now)
         self.polls.on_deadline(now, is_connecting=self.dialer.is_busy(now))
         self._retry_unanswered(now)
@@ -155,6 +161,8 @@ class Traffic:
         first = self.router.deadline()
         if (due := self._endpoint.deadline()) is not None and due < first:
             first = due
+        if self.short_reads.open and self.short_reads.due_at < first:
+            first = self.short_reads.due_at
         if self._calls.open:
             if (due := self._calls.first_deadline()) is not None and due < first:
                 first = due
@@ -187,7 +195,8 @@ class Traffic:
     def update_timers(self, now: int) -> None:
         """Tell the router whether a response is still pending. `flush` includes this step."""
         awaiting_reply = (
-            self.stream.in_flight
+            bool(self.short_reads.open)
+            or self.stream.in_flight
             or (self._checking and self.history.in_flight and bool(self._calls.open))
             or bool(self.polls.open or self.closer.open)
             or (bool(self.reads.open) and self.reads.in_flight)
@@ -212,12 +221,14 @@ class Traffic:
         self.history.restart()
         self.stream.rewind(now, pause=pause)
         self.reads.rewind()
+        self.short_reads.move_all_to_link()
         self.closer.rewind(now)
 
     def silent(self, now: int) -> None:
         self.history.restart()
         self.stream.silent(now)
         self.reads.rewind()
+        self.short_reads.move_all_to_link()
         self.closer.rewind(now)
 
     def resume(self) -> None:
@@ -378,7 +389,7 @@ class Traffic:
         if message.number in self.polls.open:
             self.polls.reply(server.node, message, self._reachable())
             return
-        self.reads.answer(message)
+        self.short_reads.answer(message, now)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
         if not message.held:
@@ -417,6 +428,7 @@ class Traffic:
         if not message.number and server.node == self.router.current:
             self.history.on_failed(message.reason, now)
         self.reads.failed(message, now)
+        self.short_reads.move_to_link(message.number)
         self.router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )

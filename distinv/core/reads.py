@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping
 
-from attrs import define
+import msgspec
 
 from distinv.core.quorum import VoterSets, quorum_value
 from distinv.entry import NodeId
@@ -28,8 +28,7 @@ seconds.
 """
 
 
-@define
-class _Waiting:
+class _Waiting(msgspec.Struct):
     round: int
     index: int
     request_id: int

@@ -99,7 +99,6 @@ class Effects:
         self.context.send(effect.to, message, now)
 
     def _read_failed(self, effect: events.ReadFailed, now: int) -> None:
-        self.context.update_leadership_view()
         self.client_handler.reads.on_failed(effect.request_ids, effect.reason)
 
     def _not_appended(self, effect: events.NotAppended, now: int) -> None:

@@ -49,13 +49,15 @@ class Router:
         self.context.endpoint.mark_client(client)
         if client_handler.record_activity(client, now, incoming.claims):
             self.peers.announcer.server_list.welcome(client)
-        if kind is messages.Query:
+        if kind is messages.ShortQuery or kind is messages.Query:
             self._on_query(client, message, now)
             return
         if kind in CONTROL_MESSAGES:
             self.control.on_message(client, message, now)
             return
         self.context.update_leadership_view()
+        if kind is messages.Request:
+            self.context.endpoint.expect_reply(client, now)
         if kind is messages.Request or kind is messages.Requests:
             for request in (message,) if kind is messages.Request else message.requests:
                 if request.pass_on and incoming.seal:
@@ -77,7 +79,6 @@ class Router:
         if reads.is_withdrawn or not (
             query.patience_us and self.watchers.add(client, query, now, claims)
         ):
-            self.context.update_leadership_view()
             reads.on_query(client, query)
 
     def on_snapshot_pull(self, incoming: Incoming, pull: messages.SnapshotPull, now: int) -> None:
@@ -199,6 +200,7 @@ _FROM_CLIENTS = (
     messages.Requests,
     messages.EndSession,
     messages.Query,
+    messages.ShortQuery,
     messages.HistoryQuery,
     *CONTROL_MESSAGES,
 )

@@ -83,6 +83,7 @@ class DirectCalls:
                     linearizable=linearizable,
                     min_seq=min_seq,
                     may_extend=may_extend,
+                    is_cheap=prepared.query.is_cheap,
                 )
             )
             completion = self._complete(lender, loan)

@@ -566,6 +566,20 @@ class Answer(_Message, frozen=True, tag=56):
     """How far the server has applied the log. See `Reply.mark`."""
 
 
+class ShortQuery(Query, frozen=True, tag=85):
+    """A `Query` that bypasses the link. Unless it is answered soon, a `Query` repeats it."""
+
+
+class ShortAnswer(Answer, frozen=True, tag=86):
+    """The answer to a `ShortQuery`. It bypasses the link too, and always has a mark.
+
+    A failure, and a result of more than `SHORT_BYTES_MAX` bytes, are sent as for any `Query`.
+    """
+
+
+SHORT_BYTES_MAX = 384
+"""Size of the largest query or result that bypasses the link. It fits in the smallest datagram."""
+
 IN_PROGRESS = "in_progress"
 """The reason in a `QueryFailed` that is no failure: the server is working, and will answer."""
 
@@ -954,6 +968,8 @@ Message: TypeAlias = (
     | RequestNotAppended
     | Query
     | Answer
+    | ShortQuery
+    | ShortAnswer
     | QueryFailed
     | HistoryQuery
     | HistoryAnswer

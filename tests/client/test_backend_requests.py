@@ -75,7 +75,12 @@ class Driver:
 
 def query(body="query", **options):
     """Return a query that is sent as `body`, and whose result is the driver's answer."""
-    return SimpleNamespace(encode=lambda: body, value=lambda answer: answer, options=options)
+    return SimpleNamespace(
+        encode=lambda: body,
+        value=lambda answer: answer,
+        options=options,
+        query=SimpleNamespace(is_cheap=False),
+    )
 
 
 def key_is(status):
@@ -130,6 +135,7 @@ async def test_running_watch_long_polls_any_server_and_pauses_between_failures(b
         "min_seq": 0,
         "patience_us": SECOND,
         "may_extend": False,
+        "is_cheap": False,
     }
     assert anyio.current_time() == pytest.approx(2 * RETRY_AFTER)
 

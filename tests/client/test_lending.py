@@ -114,7 +114,9 @@ def test_calls_run_on_the_callers_thread(client: sync.InventoryClient) -> None:
     with pytest.raises(InvalidRequest, match="timeout"):
         client.available("MUG", timeout=0)
     sync.LiveStock(client).wait()
-    assert "Reads.answer" in direct_steps(lambda: client.available("MUG"))
+    assert "Lender._try_short_read" in direct_steps(lambda: client.available("MUG"))
+    assert "ShortReads.answer" in direct_steps(lambda: client.available("MUG"))
+    assert "Reads.answer" in direct_steps(client.list_locations)
 
 
 # Python warns if Ctrl-C arrives between the creation of a coroutine and its first step.

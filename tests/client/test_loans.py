@@ -59,6 +59,8 @@ class Session:
         self.output, self.results, self.timer_at = REQUEST, [SUCCESS], NOW + SECOND // 4
         self.on_flush = lambda: None
         self.log = []
+        self.short_reads = SimpleNamespace(open={}, flush=self.flush, due_at=NOW + SECOND // 100)
+        self.router = SimpleNamespace(on_prompt_response=lambda: self.log.append("prompt"))
 
     def flush(self, now):
         self.on_flush()
@@ -412,3 +414,26 @@ def test_error_during_a_callers_wait_reaches_the_caller(rig):
     rig.on_wait = alarm
     with pytest.raises(TimeoutError, match="alarm"):
         rig.sleep(rig.call)
+
+
+def test_short_read_waits_only_until_it_is_overdue(rig):
+    rig.session.short_reads.open = {CALL: "read"}
+    rig.sleep(rig.call)
+    assert (rig.results, rig.waits) == ([SUCCESS], [0.01])
+    assert rig.session.log == [b"reply", "prompt"]
+
+
+def test_short_read_is_not_completed_by_the_result_of_a_watch(rig):
+    changes = Completion(CALL + 1, b"changes", None)
+    results = [changes, SUCCESS]
+    rig.session.short_reads.open = {CALL: "read"}
+    rig.session.receive = lambda *_: rig.session.completions.append(results.pop(0))
+    rig.sleep(rig.call)
+    assert (rig.results, rig.session.completions) == ([SUCCESS], [changes])
+
+
+def test_loop_sends_a_short_read_that_needs_another_socket(rig):
+    rig.session.short_reads.open = {CALL: "read"}
+    rig.session.output = [(OTHER, b"query")]
+    rig.sleep(rig.call)
+    assert (rig.sent, rig.handed_back) == ([], ["socket", CALL, [(OTHER, b"query")]])

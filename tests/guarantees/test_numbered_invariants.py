@@ -76,6 +76,15 @@ distinv/api/checkout.py
     inventory/test_checkout.py::test_order_cannot_outlive_the_record_of_its_parcel
     inventory/test_checkout.py::test_parcels_of_two_carts_survive_an_archive
 
+distinv/client/short_reads.py
+ 1. A read keeps its id on the link, and no answer completes another read.
+    server/test_short_reads.py::test_lost_short_read_is_repeated_on_the_link
+    server/test_short_reads.py::test_late_answer_does_not_complete_a_later_read
+ 2. A short read obeys its deadline.
+    server/test_short_reads.py::test_short_read_ends_at_its_deadline
+ 3. A short read goes only to a server that has passed the history check.
+    server/test_short_reads.py::test_settled_server_that_has_not_been_checked_gets_no_short_read
+
 distinv/client/lending.py
  1. The loop runs nothing while it offers the session.
     client/test_lending_invariants.py::test_loop_runs_no_job_while_a_caller_is_inside_the_session

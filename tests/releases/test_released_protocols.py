@@ -31,6 +31,8 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 UNRELEASED: set[str] = {
     "messages.HeartbeatAck.applied",
     "messages.HeartbeatAck.former_ids",
+    "messages.ShortAnswer",
+    "messages.ShortQuery",
     "messages.StatusReply.cuts",
     "messages.StatusReply.former_ids",
     "messages.StatusReply.joins",

@@ -16,6 +16,7 @@ def partial_context(**fields: Any) -> Context:
     defaults = {
         "timing": Timing(),
         "limits": Limits(),
+        "update_leadership_view": lambda: None,
         "random": Random(1),
         "node": SimpleNamespace(time_us=0),
         "endpoint": SimpleNamespace(protocol_of=lambda peer: NEWEST_PROTOCOL, key_prints=()),

@@ -36,6 +36,7 @@ from distinv.wire.messages import (
     Requests,
     Servers,
     SessionOpened,
+    ShortQuery,
     SnapshotPart,
     SnapshotPull,
     StatusReply,
@@ -191,6 +192,10 @@ CASES: dict[type, list[Case]] = {
         Case("local_read", lambda _: Query(1, False, 0, LIST_ITEMS)),
         Case("read_ahead", lambda _: Query(1, False, 2, LIST_ITEMS)),
         Case("watch", lambda _: Query(1, False, 0, changes_after(0), SECOND)),
+    ],
+    ShortQuery: [
+        Case("short_read", lambda _: ShortQuery(1, True, 0, LIST_ITEMS)),
+        Case("short_local_read", lambda _: ShortQuery(1, False, 0, LIST_ITEMS)),
     ],
     SnapshotPull: [Case("download", lambda _: SnapshotPull(b"", 0, 0))],
     StatusRequest: [Case("status", lambda _: StatusRequest(1), "StatusReply", "StatusReply")],

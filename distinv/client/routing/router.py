@@ -108,6 +108,15 @@ class Router:
         """Whether the client has chosen a server and is not about to switch to the leader."""
         return self.current is not None and self._leader_probe.waits_until is None
 
+    @property
+    def settled_server(self) -> NodeId | None:
+        """The current server, or None while the client has any reason to look for another."""
+        if self.leaderless or self._leader_probe.waits_until is not None:
+            return None
+        if self._unreachable is not None and self._unreachable == self.table.leader:
+            return None
+        return self.current
+
     def unavailable(self, reason: str) -> DistinvError:
         """Return the error that explains why no server has accepted a call."""
         if self._nearest is not None and self.current is not None and reason == "no_quorum":
@@ -554,6 +563,11 @@ class Router:
             self._calls_since = None
         elif self._calls_since is None:
             self._calls_since = now
+
+    def on_prompt_response(self) -> None:
+        """Count a response that has arrived before `update` began to time the silence."""
+        if self._silence.pending_since is None:
+            self._silence.answered()
 
     def on_paused(self, now: int) -> None:
         """Restart the silence timer, because this process was paused."""

@@ -227,6 +227,7 @@ class BaseQuery(ArrayStruct, frozen=True):
 
     right: ClassVar[str]
     routing: ClassVar[QueryRouting]
+    is_cheap: ClassVar[bool]
 
     def check(self, limits: Limits) -> None:
         """Validate every field. Raises InvalidRequest or one of its subclasses."""
@@ -238,9 +239,12 @@ QUERIES: list[type[BaseQuery]] = []
 DeclaredQuery = TypeVar("DeclaredQuery", bound=type[BaseQuery])
 
 
-def query(*, right: str, routing: QueryRouting) -> Callable[[DeclaredQuery], DeclaredQuery]:
+def query(
+    *, right: str, routing: QueryRouting, is_cheap: bool = False
+) -> Callable[[DeclaredQuery], DeclaredQuery]:
     """Declare a query. `right` is the access right it needs, and `routing` selects the partitions
-    to ask.
+    to ask. A query `is_cheap` if it only looks up a few keys. A client may then repeat it after a
+    few milliseconds (see `client/short_reads.py`).
 
     Queries have no protocol version, because they never enter the replicated log. An older server
     simply rejects an unknown query.
@@ -248,7 +252,7 @@ def query(*, right: str, routing: QueryRouting) -> Callable[[DeclaredQuery], Dec
 
     def declare(cls: DeclaredQuery) -> DeclaredQuery:
         _require_methods(cls, "check")
-        _describe(cls, right=right, routing=routing)
+        _describe(cls, right=right, routing=routing, is_cheap=is_cheap)
         QUERIES.append(cls)
         return cls
 

@@ -49,7 +49,7 @@ from distinv.inventory.protocol.tolerant import decode_tolerantly
 # --- queries ----------------------------------------------------------------------------------
 
 
-@query(right="read", routing=QueryRouting.MERGED)
+@query(right="read", routing=QueryRouting.MERGED, is_cheap=True)
 class LevelsQuery(BaseQuery, frozen=True, tag=1):
     """Read several levels from one consistent state, in the requested order."""
 
@@ -66,7 +66,7 @@ class LevelsQuery(BaseQuery, frozen=True, tag=1):
             check_location(location, limits)
 
 
-@query(right="read", routing=QueryRouting.BY_SKU)
+@query(right="read", routing=QueryRouting.BY_SKU, is_cheap=True)
 class ItemQuery(BaseQuery, frozen=True, tag=2):
     sku: str
 
@@ -115,7 +115,7 @@ class LevelListQuery(BaseQuery, frozen=True, tag=5):
             check_text("after", self.after[1], limits.sku_chars)
 
 
-@query(right="read", routing=QueryRouting.BY_SKU)
+@query(right="read", routing=QueryRouting.BY_SKU, is_cheap=True)
 class AvailableQuery(BaseQuery, frozen=True, tag=6):
     """Sum the available units over sellable locations, optionally restricted to `locations`."""
 
@@ -257,7 +257,7 @@ class UnknownNamesQuery(BaseQuery, frozen=True, tag=14):
             check_location(name, limits)
 
 
-@query(right="read", routing=QueryRouting.BY_SKU)
+@query(right="read", routing=QueryRouting.BY_SKU, is_cheap=True)
 class SurplusQuery(BaseQuery, frozen=True, tag=15):
     """`AvailableQuery`, leaving `keep` units at each level."""
 

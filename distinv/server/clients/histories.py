@@ -31,6 +31,7 @@ from distinv.wire.messages import (
     Reply,
     ServerInfo,
     SessionOpened,
+    ShortAnswer,
 )
 
 _MARKED = (Reply, Answer, SessionOpened)
@@ -73,11 +74,14 @@ class Histories:
     def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
         """Add the current history position (a `Mark`) to each client's first response in this turn.
 
-        Responses arrive in order, so the later responses need not repeat the position.
+        The link keeps the order, so its later responses need not repeat the position. A short
+        answer may be lost or overtaken, so it neither relies on another mark nor replaces one.
         """
         done: set[NodeId] = set()
         for at, (client, message) in enumerate(messages):
-            if client not in done and type(message) in _MARKED:
+            if type(message) is ShortAnswer:
+                messages[at] = client, replace(message, mark=self.mark())
+            elif client not in done and type(message) in _MARKED:
                 done.add(client)
                 messages[at] = client, replace(message, mark=self.mark())
         return messages

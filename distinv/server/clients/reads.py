@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable
 from functools import partial
 
-from attrs import define
+import msgspec
 
 from distinv.credentials import Claims
 from distinv.entry import NodeId
@@ -17,14 +17,22 @@ from distinv.errors import InvalidRequest, StorageError, StoreDamaged, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.clients.permissions import Permissions
 from distinv.server.context import Context
-from distinv.wire.messages import IN_PROGRESS, Answer, Message, Query, QueryFailed
+from distinv.wire.messages import (
+    IN_PROGRESS,
+    SHORT_BYTES_MAX,
+    Answer,
+    Message,
+    Query,
+    QueryFailed,
+    ShortAnswer,
+    ShortQuery,
+)
 from distinv.wire.versions import Since
 
 _NO_CLIENT = NodeId(0)
 
 
-@define
-class _Read:
+class _Read(msgspec.Struct):
     client: NodeId
     query: Query
     claims: Claims | None
@@ -163,6 +171,8 @@ class ClientReads:
             result = self._context.machine.failed_query(result)
         if self.is_withdrawn or isinstance(result, StorageError):
             self._fail(client, query, "no_leader")
+        elif type(query) is ShortQuery and len(result) <= SHORT_BYTES_MAX:
+            self._send(client, ShortAnswer(query.number, result))
         else:
             self._send(client, Answer(query.number, result))
 
@@ -197,6 +207,7 @@ class ClientReads:
     def _fail(self, client: NodeId, query: Query, reason: str) -> None:
         if client == _NO_CLIENT:
             return
+        self._context.update_leadership_view()
         view = self._context.view
         if reason == "no_leader" and view.leader is None and not view.quorum:
             reason = "no_quorum"

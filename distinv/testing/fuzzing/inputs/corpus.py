@@ -76,7 +76,9 @@ def captured(sealed: bool, election: str = "bully") -> Corpus:
         client.session.submit(call.encode(), net.now, net.now + 5_000_000)
     net.run(300_000)
     for ask in sample_queries():
-        client.session.query(ask.encode(), net.now, net.now + 5_000_000)
+        client.session.query(
+            ask.encode(), net.now, net.now + 5_000_000, is_cheap=ask.query.is_cheap
+        )
     client.session.query(sample_queries()[0].encode(), net.now, net.now + 1_000, min_seq=1)
     news = query_builders.history((10**6, 0), 10).encode()
     client.session.query(

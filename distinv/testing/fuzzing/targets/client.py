@@ -24,6 +24,7 @@ _TO_CLIENTS = (
     messages.Reply,
     messages.Replies,
     messages.Answer,
+    messages.ShortAnswer,
     messages.RequestNotAppended,
     messages.QueryFailed,
     messages.SessionOpened,
@@ -149,7 +150,7 @@ class HostileServers(Fuzz):
         if isinstance(call, calls.Call):
             number = session.submit(call.encode(), now, deadline)
         else:
-            number = session.query(call.encode(), now, deadline)
+            number = session.query(call.encode(), now, deadline, is_cheap=call.query.is_cheap)
         self._open[number] = call
         if self._pauses.random() < 0.05:
             self._open[session.status(now, deadline)] = call

@@ -54,6 +54,7 @@ from distinv.wire.messages import (
     Removed,
     Request,
     Requests,
+    ShortQuery,
     SnapshotNeeded,
     SnapshotPart,
     SnapshotPull,
@@ -239,7 +240,16 @@ class Outsider(ServerFuzz):
 _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
 """Input kinds, selected by an input's first byte. The second byte selects the sender."""
 
-_CLIENT_MESSAGES = (OpenSession, Request, Requests, Query, StatusRequest, EndSession, Ping)
+_CLIENT_MESSAGES = (
+    OpenSession,
+    Request,
+    Requests,
+    Query,
+    ShortQuery,
+    StatusRequest,
+    EndSession,
+    Ping,
+)
 _SNAPSHOT_MESSAGES = (SnapshotNeeded, SnapshotPull, SnapshotPart)
 _MEMBERSHIP_MESSAGES = (AdminRequest, Removed, Join, HeartbeatAck, QueryFailed)
 _THEMES: tuple[tuple[type, ...], ...] = (

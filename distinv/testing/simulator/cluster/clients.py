@@ -49,7 +49,9 @@ from distinv.testing.virtual_network import BROADCAST
 from distinv.wire.batch import PluginSwitch
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import make_credential, seal_for
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
+_OLDER_SHARE = 0.25
 _TIMEOUTS_US = (0, 0, 0, 50_000, 700_000, 1_500_000)
 """Call timeouts, one of which is chosen per run. 0 selects the client's default."""
 
@@ -128,6 +130,7 @@ class SimClient(Process):
             timing=world.timing,
             limits=world.config.limits,
             payload_bytes=world.plan.payload_bytes,
+            speaks=self._draw_protocols(),
         )
         endpoint.is_reliable = lambda address: world.connects(self.address, address)
         context = Context(
@@ -157,6 +160,13 @@ class SimClient(Process):
         for _ in range(self.world.plan.callers):
             self._call_later()
         self.wake(world.now + 10)
+
+    def _draw_protocols(self) -> tuple[int, int]:
+        """Return the protocols of this run of the client. Some clients predate short reads."""
+        seed = self.world.seed
+        if seed < LATER_SEEDS or Random(f"release {self.who} {seed}").random() < _OLDER_SHARE:
+            return PROTOCOL_VERSIONS[0], Since.SHORT_READS - 1
+        return PROTOCOL_VERSIONS
 
     def _secret(self) -> bytes | Credential | None:
         """Return the cluster key or a new credential at random, or None without encryption."""
@@ -253,7 +263,11 @@ class SimClient(Process):
         what, prepared = self._draw_query()
         linearizable = self.winding_up or self._random.random() < 0.8
         number = self.session.query(
-            prepared.encode(), now, now + self._deadline_us, linearizable=linearizable
+            prepared.encode(),
+            now,
+            now + self._deadline_us,
+            linearizable=linearizable,
+            is_cheap=prepared.query.is_cheap,
         )
         self._calls[number] = _QueryCall(what, world.history.observed, linearizable)
         return number
