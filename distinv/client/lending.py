@@ -226,10 +226,13 @@ class Lender(selectors.DefaultSelector):
             if not self._try_short_read(offer, loan, now):
                 return None
             for completion in session.completions:
-                if completion.call == loan.call:
-                    session.completions.remove(completion)
-                    session.router.on_prompt_response()
-                    return completion
+                if completion.call != loan.call:
+                    continue
+                if completion.error is not None:
+                    return None  # The loop delivers every failure.
+                session.completions.remove(completion)
+                session.router.on_prompt_response()
+                return completion
             now = monotonic_us()  # The datagram was not the answer, which may still come.
         resends_before = session.resends
         while True:
@@ -267,7 +270,7 @@ class Lender(selectors.DefaultSelector):
         """
         traffic = offer.session.traffic
         socket = offer.socket
-        datagrams = traffic.short_reads.flush(now)
+        datagrams = traffic.flush_queued(now)
         if len(datagrams) != 1 or datagrams[0][0] != offer.address:
             loan.unsent = datagrams
             return False

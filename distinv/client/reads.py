@@ -174,6 +174,17 @@ class Reads:
         self.open[call] = self._queue_of(read).waiting[call] = read
         return call
 
+    def enter_as_sent(self, read: PendingRead, now: int) -> None:
+        """Register a short read whose attempt is about to be reported to `failed`."""
+        self.enter(read)
+        queue = self._queue_of(read)
+        queue.waiting.move_to_end(read.id, last=False)
+        self._take(queue, now)
+
+    def reset_backoff(self, read: PendingRead) -> None:
+        """Record that a short read has succeeded."""
+        self._queue_of(read).backoff.failures = 0
+
     def _queue_of(self, read: PendingRead) -> _Queue:
         return self._strict if read.linearizable else self._local
 

@@ -93,7 +93,13 @@ class ClientSession:
         if len(reads.open) + len(self._short_reads.open) >= self._reads_max:
             raise too_many_reads()
         read = PendingRead(
-            linearizable, min_seq, query, deadline, reads, 0, None, patience_us, may_extend
+            linearizable,
+            min_seq,
+            query,
+            deadline,
+            reads,
+            patience_us=patience_us,
+            may_extend=may_extend,
         )
         server = self.router.settled_server
         if is_cheap and server is not None and self._short_reads.send(server, read, now):

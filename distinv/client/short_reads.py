@@ -34,8 +34,6 @@ class ShortReads:
         """The reads that await the answer to their first attempt, by id."""
         self.due_at = NEVER
         """While any read is open, the time at which to call `on_deadline`."""
-        self.flush = context.endpoint.flush
-        """Return the datagrams of an otherwise idle session, without looking at its timers."""
         self._endpoint = context.endpoint
         self._calls = context.calls
         self._timing = context.timing
@@ -50,7 +48,7 @@ class ShortReads:
         """Send a new read and assign its id, or return False if it must use the link."""
         if len(read.body) > SHORT_BYTES_MAX or len(self.open) >= self._open_max:
             return False
-        if self._reads.open and self._reads.has_backlog:
+        if self._reads.has_backlog:
             return False  # The read must not escape the backoff, or overtake a queue.
         if self._endpoint.protocol_of(server) < Since.SHORT_READS:
             return False
@@ -67,17 +65,27 @@ class ShortReads:
         self._endpoint.send_now(server, encode(query), now)
         return True
 
-    def answer(self, message: Answer, now: int) -> None:
-        """Complete a read, whether it is here or in `Reads`."""
+    def answer(self, message: Answer, now: int) -> bool:
+        """Complete an open short read, or return False if the answer is for another call."""
         read = self.open.pop(message.number, None)
         if read is not None:
             self._calls.completions.append(Completion(read.id, message.result, None))
+            self._reads.reset_backoff(read)
             self._measure(now - read.first_sent_at)
-            return
-        read = self._reads.open.get(message.number)
-        if read is not None and type(message) is ShortAnswer:
-            self._measure(now - read.first_sent_at)  # The first attempt was slow, and not lost.
-        self._reads.answer(message)
+            return True
+        moved = self._reads.open.get(message.number)
+        may_answer_first_attempt = (
+            type(message) is ShortAnswer or len(message.result) > SHORT_BYTES_MAX
+        )
+        if moved is not None and moved.first_sent_at and may_answer_first_attempt:
+            self._measure(now - moved.first_sent_at)  # That attempt was slow, and not lost.
+        return False
+
+    def on_failed(self, call: int, now: int) -> None:
+        """If the call is an open short read, let `Reads` handle its failure like any other."""
+        read = self.open.pop(call, None)
+        if read is not None:
+            self._reads.enter_as_sent(read, now)
 
     def _measure(self, response_us: int) -> None:
         # One stall of the server must not delay the repair of later losses for long.
@@ -91,15 +99,10 @@ class ShortReads:
     def on_deadline(self, now: int) -> None:
         for read in [*self.open.values()]:
             if now >= self._overdue_at(read):
-                self.move_to_link(read.id)
+                self._reads.enter(self.open.pop(read.id))
         self.due_at = min(map(self._overdue_at, self.open.values()), default=NEVER)
 
-    def move_to_link(self, call: int) -> None:
-        """Let `Reads` take a read over. Do nothing if the call is not an open short read."""
-        read = self.open.pop(call, None)
-        if read is not None:
-            self._reads.enter(read)
-
     def move_all_to_link(self) -> None:
-        for call in [*self.open]:
-            self.move_to_link(call)
+        for read in self.open.values():
+            self._reads.enter(read)
+        self.open.clear()

@@ -69,6 +69,8 @@ class Traffic:
 
     def __init__(self, context: Context) -> None:
         self._endpoint = endpoint = context.endpoint
+        self.flush_queued = endpoint.flush
+        """Return only the datagrams that are already queued, such as a short read."""
         self._timing = timing = context.timing
         self._limits = limits = context.limits
         self._calls = context.calls
@@ -388,8 +390,8 @@ class Traffic:
         self.has_results = self.has_results or self.history.has_data
         if message.number in self.polls.open:
             self.polls.reply(server.node, message, self._reachable())
-            return
-        self.short_reads.answer(message, now)
+        elif not self.short_reads.answer(message, now):
+            self.reads.answer(message)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
         if not message.held:
@@ -427,8 +429,8 @@ class Traffic:
             return
         if not message.number and server.node == self.router.current:
             self.history.on_failed(message.reason, now)
+        self.short_reads.on_failed(message.number, now)
         self.reads.failed(message, now)
-        self.short_reads.move_to_link(message.number)
         self.router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )

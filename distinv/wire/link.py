@@ -77,6 +77,8 @@ _LONG_PATH_US = 15_000
 """Round-trip time from which the window is extended. Below it, the default allows 17 MB/s."""
 _MIN_SPLIT_DIVISOR = 4
 """Do not split a segment just to fill a space smaller than 1/4 of a segment."""
+_PROMPT_ACKS_AFTER_LOSS = 100
+"""Number of requests after a loss whose acknowledgements do not wait for their replies."""
 SNAPSHOT_WINDOW_CHUNKS = 16
 """Maximum number of snapshot chunks that a receiver requests ahead."""
 
@@ -428,6 +430,7 @@ class LinkReceiver:
         """Arrival time of the request whose reply should carry the pending acknowledgement."""
         self._reply_us = 0
         """Smoothed time for which such requests have waited for their acknowledgements."""
+        self._prompt_acks_left = 0
         self._stream = StreamReader(self._limits.message_bytes)
 
     # --- receiving --------------------------------------------------------------------------
@@ -475,6 +478,7 @@ class LinkReceiver:
     def _mark_missing(self, first: int, end: int, ask_at: int) -> None:
         """Record segments `first` .. `end - 1` as missing."""
         if first < end:
+            self._prompt_acks_left = _PROMPT_ACKS_AFTER_LOSS
             self._recent_gaps.extend([(seq, self._datagrams) for seq in range(first, end)])
             self.ask_at = min(self.ask_at, ask_at)
 
@@ -500,6 +504,9 @@ class LinkReceiver:
         sender measures the same waits, and probes only after twice their average. The delay ends
         well before its retransmission timeout, and further data or a probe shortens it again.
         """
+        if self._prompt_acks_left:
+            self._prompt_acks_left -= 1
+            return  # On a lossy path, later probes would cost more than the wakeups do.
         if self._request_at is not None or not now < self.ack_at < NEVER:
             return
         self._request_at = now

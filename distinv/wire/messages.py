@@ -578,7 +578,7 @@ class ShortAnswer(Answer, frozen=True, tag=86):
 
 
 SHORT_BYTES_MAX = 384
-"""Size of the largest query or result that bypasses the link. It fits in the smallest datagram."""
+"""Size of the largest query or result that bypasses the link. It suits the smallest MTU."""
 
 IN_PROGRESS = "in_progress"
 """The reason in a `QueryFailed` that is no failure: the server is working, and will answer."""

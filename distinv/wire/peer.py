@@ -199,7 +199,8 @@ class Peer:
         self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
         if sum(map(len, chunks)) > self.path.small_bytes:
             self.path.unproven = True
-            return packed(chunks, room_bytes)
+            # Only a loss in the stream reveals a small MTU, so other chunks must not risk one.
+            return packed(chunks, room_bytes if stream else self.path.small_bytes)
         return [b"".join(chunks)] if chunks else ()
 
     # --- connecting -------------------------------------------------------------------------

@@ -59,12 +59,14 @@ class Session:
         self.output, self.results, self.timer_at = REQUEST, [SUCCESS], NOW + SECOND // 4
         self.on_flush = lambda: None
         self.log = []
-        self.short_reads = SimpleNamespace(open={}, flush=self.flush, due_at=NOW + SECOND // 100)
+        self.short_reads = SimpleNamespace(open={}, due_at=NOW + SECOND // 100)
         self.router = SimpleNamespace(on_prompt_response=lambda: self.log.append("prompt"))
 
     def flush(self, now):
         self.on_flush()
         return self.output
+
+    flush_queued = flush
 
     def deadline(self):
         return self.timer_at
@@ -437,3 +439,10 @@ def test_loop_sends_a_short_read_that_needs_another_socket(rig):
     rig.session.output = [(OTHER, b"query")]
     rig.sleep(rig.call)
     assert (rig.sent, rig.handed_back) == ([], ["socket", CALL, [(OTHER, b"query")]])
+
+
+def test_loop_delivers_the_failure_of_a_short_read(rig):
+    rig.session.short_reads.open = {CALL: "read"}
+    rig.session.results = [Completion(CALL, None, Overloaded("full"))]
+    rig.sleep(rig.call)
+    assert (rig.results, rig.session.completions) == ([None], rig.session.results)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 from virtual_cluster import MS, VirtualCluster, level_of
 
@@ -159,6 +161,46 @@ def test_longest_short_answer_fits_in_the_smallest_datagram():
 def test_failed_short_read_reports_its_error():
     shop = Shop()
     assert isinstance(shop.ends(shop.read(min_seq=99)).error, InvalidRequest)
+    assert shop.messages == ["ShortQuery", "QueryFailed"]
+
+
+def test_new_read_shares_a_backoff_and_a_success_resets_it():
+    shop = Shop()
+    shop.read(timeout_us=MS)
+    shop.leader.engine.client_handler.reads._limits = SimpleNamespace(pending_reads=0)
+    shop.until(lambda: "QueryFailed" in shop.messages)
+    shop.read(timeout_us=1)
+    assert not shop.till.session.traffic.short_reads.open
+    shop.run(100 * MS)
+    backoff = shop.till.session.traffic.reads._strict.backoff
+    assert backoff.failures > 0
+    shop.leader.engine.client_handler.reads._limits = Limits()
+    assert shop.mugs(shop.read()) == 5
+    assert backoff.failures == 0
+
+
+@pytest.mark.parametrize("silent", [True, False])
+def test_short_read_follows_the_client_to_another_server(silent):
+    shop = Shop()
+    call = shop.read()
+    shop.till.session.router.leave(shop.now, silent=silent)
+    assert [read.id for read in shop.till.session.pending_reads] == [call]
+    assert shop.mugs(call) == 5
+
+
+def test_read_without_a_leader_is_registered_so_that_the_client_keeps_searching():
+    shop = Shop()
+    shop.till.session.router.leaderless = True
+    shop.read()
+    assert len(shop.till.session.pending_reads) == 1
+
+
+def test_burst_of_short_reads_passes_a_small_mtu():
+    shop = Shop()
+    shop.intercept = lambda source, destination, data: len(data) <= SMALL_PAYLOAD_BYTES
+    reads = [shop.read() for _ in range(14)]
+    assert {shop.mugs(call) for call in reads} == {5}
+    assert "Query" not in shop.messages
 
 
 def test_cancelled_short_read_is_forgotten():
@@ -186,13 +228,16 @@ def test_burst_overflows_to_the_link_and_then_reaches_the_limit():
     assert (shop.messages.count("ShortQuery"), shop.messages.count("Query")) == (OPEN_MAX, 3)
 
 
-def test_client_stops_repeating_reads_on_a_slow_path():
+@pytest.mark.parametrize(("chars", "answer"), [(1, "ShortAnswer"), (200, "Answer")])
+def test_client_stops_repeating_reads_on_a_slow_path(chars, answer):
     shop = Shop()
+    attributes = {"de": "x" * chars, "en": "y" * chars}
+    shop.ends(shop.till.submit(calls.put_item("mug", attributes=attributes)))
     shop.faults = Faults(delay_us=(shop.timing.link_nak_us, shop.timing.link_nak_us + 1))
     for _ in range(10):
-        shop.ends(shop.read(linearizable=False))
+        shop.ends(shop.read(query_builders.get_item("mug"), linearizable=False))
     assert "Query" in shop.messages
-    assert shop.messages[-6:] == ["ShortQuery", "ShortAnswer"] * 3
+    assert shop.messages[-6:] == ["ShortQuery", answer] * 3
 
 
 def test_no_cheap_query_can_become_a_background_job():

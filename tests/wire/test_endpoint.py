@@ -44,10 +44,10 @@ def test_unordered_messages_are_sent_first() -> None:
     assert isinstance(second, Data)
 
 
-def test_unordered_messages_spill_into_further_datagrams() -> None:
+def test_unordered_messages_spill_into_further_small_datagrams() -> None:
     network = Network(1)
     a, b = pair(network)
-    bodies = [bytes([number]) * 400 for number in range(5)]
+    bodies = [bytes([number]) * 200 for number in range(5)]
     for body in bodies:
         a.endpoint.send_now(b.id, body, network.now)
     sent = [[Unordered(body) for body in part] for part in (bodies[:2], bodies[2:4], bodies[4:])]

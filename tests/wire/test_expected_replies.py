@@ -47,6 +47,22 @@ def test_slow_replies_cause_no_retransmission():
     assert exchange.client.endpoint.stats.repaired_segments == 0
 
 
+def test_acknowledgement_never_waits_for_the_retransmission_timeout():
+    exchange = Exchange()
+    assert exchange.settle(TIMING.link_retransmit_us * 2 // 3)[-1] == 3
+
+
+def test_lost_request_makes_acknowledgements_prompt_for_a_while():
+    exchange = Exchange()
+    exchange.settle(8_000)
+    exchange.network.intercept = lambda *_: False
+    exchange.client.send(exchange.server, b"lost")
+    exchange.network.intercept = lambda *_: True
+    exchange.network.run(SECOND)
+    assert set(exchange.settle(8_000)) == {3}
+    assert exchange.settle(8_000)[-1] == 2
+
+
 def test_second_request_ends_the_longer_delay():
     exchange = Exchange()
     exchange.settle(25_000)
