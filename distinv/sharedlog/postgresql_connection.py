@@ -38,7 +38,7 @@ _BAD_URL = (
     "postgresql://USER@HOST:PORT,HOST:PORT/DATABASE?OPTION=VALUE; use only libpq's options, and "
     "percent-encode special characters such as @ and /"
 )
-_ADVICE = {  # libpq provides no error code for a failed login.
+_ADVICE = {  # libpq provides no error code for a failed login, so these need English messages.
     r"authentication failed|no password supplied": (
         "check the user name, and the password in PGPASSWORD or ~/.pgpass"
     ),

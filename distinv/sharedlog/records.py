@@ -88,7 +88,10 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     latest_us: Number
     """Upper bound on the record's time.
 
-    The service's timestamp is clamped to `earliest_us`..`latest_us`.
+    The service's timestamp is clamped to `earliest_us`..`latest_us`. By default, that is at most
+    5 s behind the clocks of a majority of the servers, and 5 s ahead of the sender's. A single
+    server thus uses the slower of its own clock and the service's, and reservations may expire
+    early when that clock is corrected.
     """
     term: Number
     """Term in which the server accepted the commands. They are ignored if that term has ended."""

@@ -2,6 +2,7 @@
 
 Each side begins with a greeting, and then sends frames. A frame is a datagram that is preceded by
 its length. An empty frame shows that data has arrived, and is sent only if there is no other reply.
+Lengths and ports have two bytes, big-endian. The framing is neither encrypted nor authenticated.
 
 A broken connection is never repaired. Its buffered output is dropped, like lost datagrams.
 """

@@ -7,6 +7,11 @@ sender's identity and permissions without storing anything, and reply under the 
 holder cannot decrypt traffic under the cluster key or under any other secret.
 
 A server can hold several cluster keys at once, which allows key rotation without downtime.
+
+Rotation has the three steps of memberlist's keyring. memberlist encrypts the new key with the old
+one, so a leaked key reveals its successor, whereas distinv uses a separate secret. Credentials need
+no signature as in NATS, because the servers already share a key. Unlike macaroons, they cannot be
+restricted by their holder, because a till has no need to delegate.
 """
 
 from __future__ import annotations

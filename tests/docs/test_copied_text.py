@@ -13,10 +13,9 @@ from documents import DOCS, ROOT, blocks
 from distinv.sharedlog import relay
 
 
-def test_shared_log_page_lists_the_relay_rules() -> None:
-    docstring = relay.__doc__ or ""
-    rules = docstring[docstring.index("\n1. ") :]
-    assert rules in (DOCS / "run/scaling.md").read_text("utf-8")
+def test_shared_log_page_links_to_the_relay_rules() -> None:
+    assert "\n1. " in (relay.__doc__ or "")
+    assert "(../../distinv/sharedlog/relay.py)" in (DOCS / "run/scaling.md").read_text("utf-8")
 
 
 def test_http_page_shows_the_nginx_configuration() -> None:

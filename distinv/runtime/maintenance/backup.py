@@ -38,6 +38,10 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
     uncommitted. If acknowledged commands may be missing, the result's `warning` says why. The
     backup is checked before it gets its final name.
 
+    Memory use depends on the catalog and the open reservations, but not on the history. Temporary
+    copies go into a `.distinv-scratch-…` directory next to `path`. Other runs remove such
+    directories unless they are locked, so do not mount a shared NFS target with `nolock`.
+
     Raises:
         ConfigError: `path` exists, or `data_dir` contains no store.
         StorageError: The store is empty or damaged, or the copy failed.

@@ -67,7 +67,7 @@ async def download_backup(
 
     The backup contains every command that was acknowledged before the call, and is checked before
     it gets its name. A follower sends it if possible. If the sender fails, the download starts
-    again from another server.
+    again from another server. The sender needs free space for its store and a tenth more.
 
     Args:
         client: An open client. It can run one download at a time, alongside other calls.

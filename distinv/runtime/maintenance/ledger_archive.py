@@ -3,6 +3,14 @@
 An archive file is a complete copy of the store, so `verify` and `restore` accept it too. It is
 marked with the end of the archived range, and `read_ledger` shows only that range.
 
+A request to the cluster for archived history has one of these results:
+
+- `ledger` from the beginning returns the remaining entries, and sets `archived_to`.
+- `ledger` with `since`, `after` or `until`, and stock at a date, raise `InvalidRequest`.
+- `watch` raises `WatchCompacted`, and `reverse` raises `NotFound`.
+- A back-dated or reversed count raises `Rejected`.
+- A finished reservation or stocktake raises `UnknownReservation` or `UnknownCount`.
+
 Invariant: the `Archive` command is sent only after a verified file that contains the history is
 durable under its final name. Before that, a crash changes nothing. After that, a second run finds
 the file, verifies it again and repeats the command, which is harmless.

@@ -80,6 +80,20 @@ class Salvaged:
 def salvage(source: Path, target: Path) -> Salvaged:
     """Write all that can be proved of a damaged store to the new file `target`.
 
+    Nothing is lost if the history is intact, or if the journal still starts at the first command.
+    If only history is damaged, the stock is kept. If both are damaged, a level that cannot be
+    verified keeps only its reserved units. Lost history has these consequences:
+
+    - A retry of a lost command raises `IdempotencyKeyReused`, unless its key was lost too. The keys
+      of the last 512 commands before a crash or a backup are most at risk.
+    - A lost command cannot be reversed. If records of reversals were lost, no command from before
+      the salvage can.
+    - `at=`, `watch` and `restore --until` reject points before the salvage.
+
+    Unreadable sectors count as damage. The target's disk needs room for three copies of the store,
+    or four if a part of the write-ahead log is unreadable. A store cannot be salvaged if it was
+    outvoted, or if its first page or its state row is destroyed.
+
     Args:
         source: A stopped server's data directory, the file of a closed `InventoryStore`, or a
             backup. It is not changed.

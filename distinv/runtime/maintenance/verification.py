@@ -65,6 +65,10 @@ def verify(path: Path) -> Verified:
     The check covers levels, reservations, stocktakes, idempotency keys and items, up to the last
     entry that the server has applied, and the server's journal. The server can keep running.
 
+    The data directory is never changed. If the server hangs or was killed, the check uses a copy
+    in `TMPDIR`. A running server's write-ahead log grows during the check. On a busy server with
+    little space, take a backup instead, which runs the same checks on a copy.
+
     Args:
         path: A server's data directory, or the file of an `InventoryStore`.
 
