@@ -1,4 +1,8 @@
-"""The ASGI application, which parses requests, checks access and runs operations."""
+"""The ASGI application, which parses requests, checks access and runs operations.
+
+The application is built on Starlette. FastAPI would require a second validation library and a copy
+of each data type.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
 """ETags and conditional requests (RFC 9110, section 13).
 
 Only this module knows the format of the ETag of an item, a level or a reservation.
+
+An ETag is a version and a checksum, and `If-Match` also accepts the version alone. The servers
+check the version atomically with the write. The checksum and conditions such as `If-Match: *` need
+a read before the write, and thus the `read` right. A retry with the same idempotency key gets the
+original result, although the ETag has changed by then.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The ledger then no longer proves that an order is new, or that a return is not booked yet. Units are
 `Counter`s: `a - b` stops at 0, `a | b` is the maximum, and `a <= b` compares every key.
+
+An order that another program shipped without a reservation has no list of its parcels. An earlier
+parcel may be archived if the first known one is within 90 days of the oldest ledger entry. The
+import then asks, provided that a further parcel would change the quantity to take back.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A difference can mean that the order has changed, that the file is older than the ledger, or that
 another order has the same number. Only the user knows which. Units are `Counter`s: `a - b` stops
 at 0, and `a & b` is the minimum.
+
+Some shops update an order's date whenever its status changes, so a new date with a new status is
+not a difference. That excludes dates that never change, such as an `Order date` or a receipt's.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Open a file by a saved layout, and detect again whatever the layout has only guessed."""
+"""Open a file by a saved layout, and detect again whatever the layout has only guessed.
+
+A layout without a `format` counts as handwritten. Its sheet is read as named, and a suspicious
+column that it ignores only causes a note.
+
+If a file does not reveal its decimal mark, its encoding or the unit of its weights, the layout's
+setting applies, even if it was a guess.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,9 @@ not contain any of them.
 Invariant: a search with skips has the result of one without. That holds if each witness covers the
 count at which the search ends, because that count then contains no skipped movement either.
 Otherwise, the search is repeated without skips.
+
+A command can have movements on both sides of a count. Correcting a part of it is rejected, because
+either side could be meant. The caller can reverse the whole command instead.
 """
 
 from __future__ import annotations

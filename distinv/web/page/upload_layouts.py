@@ -1,4 +1,8 @@
-"""The layouts that visitors confirm by booking a file, and withdraw by undoing it."""
+"""The layouts that visitors confirm by booking a file, and withdraw by undoing it.
+
+Each credential has its own layouts. Credentials with the same name and locations share them, so a
+renewed credential keeps its layouts.
+"""
 
 from __future__ import annotations
 
