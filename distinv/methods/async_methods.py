@@ -978,16 +978,19 @@ class AsyncMethods:
         parts, each with its own `timeout`. With `add`, that requires an `idempotency_key`. Repeating
         such a call counts nothing twice. Inside `execute`, the lines are never split.
 
+        One command can read about 19,000 one-line sales of the counted SKUs. The limit falls to about
+        2,000 sales if each has 20 lines, or if the item appears in at most one of every 64 commands.
+
         If the client has the right `read`, it checks for unknown items, too many SKUs and additions to
-        superseded lines before it records any part. `resolve` raises `OutcomeUnknown` until all parts
-        are recorded, and then returns the last part's receipt. A server before release 0.5 would report
-        success after the first part, so finish a rolling upgrade before you send such a call with a
-        key. With a key, a watch shows the first line of each split with the reason "split sheet" and a
-        fingerprint.
+        superseded lines before it records any part. Splitting a call with a key requires that right.
+        `resolve` raises `OutcomeUnknown` until all parts are recorded, and then returns the last part's
+        receipt. With a key, a watch shows the first line of each split with the reason "split sheet"
+        and a fingerprint. Do not send such a call while any server is older than release 0.5, because
+        that server would report success after the first part.
 
         With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
-        unknown or superseded, or if the cluster is still at protocol 4. A warning is logged if the item
-        moved between two shelves, unless they were counted in order within five minutes.
+        unknown or superseded. A warning is logged if the item moved between two shelves, unless they
+        were counted in order within five minutes.
 
         Args:
             count: The stocktake or its id.

@@ -1022,16 +1022,19 @@ class BlockingInventory:
         parts, each with its own `timeout`. With `add`, that requires an `idempotency_key`. Repeating
         such a call counts nothing twice. Inside `execute`, the lines are never split.
 
+        One command can read about 19,000 one-line sales of the counted SKUs. The limit falls to about
+        2,000 sales if each has 20 lines, or if the item appears in at most one of every 64 commands.
+
         If the client has the right `read`, it checks for unknown items, too many SKUs and additions to
-        superseded lines before it records any part. `resolve` raises `OutcomeUnknown` until all parts
-        are recorded, and then returns the last part's receipt. A server before release 0.5 would report
-        success after the first part, so finish a rolling upgrade before you send such a call with a
-        key. With a key, a watch shows the first line of each split with the reason "split sheet" and a
-        fingerprint.
+        superseded lines before it records any part. Splitting a call with a key requires that right.
+        `resolve` raises `OutcomeUnknown` until all parts are recorded, and then returns the last part's
+        receipt. With a key, a watch shows the first line of each split with the reason "split sheet"
+        and a fingerprint. Do not send such a call while any server is older than release 0.5, because
+        that server would report success after the first part.
 
         With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
-        unknown or superseded, or if the cluster is still at protocol 4. A warning is logged if the item
-        moved between two shelves, unless they were counted in order within five minutes.
+        unknown or superseded. A warning is logged if the item moved between two shelves, unless they
+        were counted in order within five minutes.
 
         Args:
             count: The stocktake or its id.
@@ -2134,6 +2137,37 @@ class BlockingInventory:
         validated before anything is sent. The format, encoding, separator, sheet, columns and
         decimal mark are detected unless you specify them.
 
+        An import needs the `read` right, and the rights for the commands that it sends.
+
+        In an "items" file, lines with the same SKU are merged, and `attributes` is a JSON object.
+        An import cannot remove a reorder point. A forbidden change of unit fails only when its line
+        is applied; correct the file and import it again.
+
+        In an "adjust" file, list the oldest movement first, or a decrease can fail before the
+        increase that covers it. Adjacent rows that differ only in quantity are added up, so give
+        them different references if reports should show both.
+
+        In a "count" file, the rows of one item are added up, and must have the same `occurred_at`.
+        Put them all in one file, because an item that the stocktake has already counted is
+        rejected. Old counts are sent in parts, as by `record_count`. With partitions, only a "set"
+        import without an `import_id` can do that.
+
+        An "orders" import cannot sell units that backorders are waiting for. It compares
+        `returned_quantity` with all booked returns of the sale, whatever their reference.
+
+        A JSON list may be nested, as in `{"warehouse": "shop", "items": [...]}`. A location,
+        reference or direction outside the list applies to all rows. Within a row, `"stock":
+        {"north": 3}` is the column `stock.north`, and lists are not read as stock.
+
+        A file can have 1,000 columns, 1,000 distinct statuses, and 1 MiB per line or JSON object. A
+        workbook can have 1,048,576 rows per sheet, and 256 sheets unless you pass `sheet`. It may
+        unpack to 1 GiB. Above 8 MiB, its compression ratio must not exceed 200.
+
+        A workbook is loaded in a child process, which gets 5 s of CPU time plus 1 s per unpacked
+        MiB. On Linux, its memory is limited to 256 MiB plus 16 times the unpacked size, up to 2
+        GiB. An application that is frozen with a tool such as PyInstaller has no such protection,
+        so give it only trusted workbooks.
+
         Args:
             path: The file to import.
             kind: Meaning of the rows. "items" creates or updates items. "receive" and "adjust"
@@ -2143,43 +2177,67 @@ class BlockingInventory:
             format: File format.
             import_id: Id by which a repeated import is recognized. The default is derived from the
                 file's contents, except that a "set" import without an id takes effect every time.
+                At most 100 characters.
             on_error: With "stop", nothing is applied if any line is invalid, and the import ends at
                 the first line that the inventory rejects. With "skip", such lines are skipped.
-            dry_run: Validate the file and report its effects, without applying it.
+            dry_run: Validate the file and report its effects, without applying it. A dry run cannot
+                predict the effect of counts that are dated in the past.
             progress: Function called periodically with the number of processed lines and the total.
             columns: Mapping from the file's headings to distinv's column names (see "Columns" in
-                the manual), or a list of column names for a file without headings.
+                the manual), or a list of column names for a file without headings. The roles
+                `direction` and `subtract` are for "receive" and "adjust". The roles `tracked` and
+                `untracked` are for "set" and "count".
             create: For "items" and "set", whether to create missing items and locations. By default
-                they are created unless the name looks like a typo.
+                they are created unless the name looks like a typo. Examples are `mug` when `MUG`
+                exists, and `4.00638E+12`.
             in_units: Whether quantities are in the item's unit (25 means 25 kg) rather than in its
                 smallest unit.
             decimal: Decimal mark.
-            encoding: Text encoding.
+            encoding: Text encoding. A byte-order mark overrides it.
             separator: Column separator of a CSV file.
             sheet: Name of the sheet in a workbook.
             count: For `kind="count"`, the stocktake or its id.
             refused_to: File to write the rejected lines to, each with its error.
-            statuses: Meaning of the file's order statuses or movement types, such as
-                `{"Versandt": "sold", "Fehlgeschlagen": "skip"}`.
+            statuses: Meaning of the file's order statuses or movement types, such as `{"Versandt":
+                "sold", "Fehlgeschlagen": "skip"}`. The words of a `direction` column can mean "in",
+                "out" or "skip". A key can also be `"(empty)"` for an empty cell, `"QC: Failed"` for
+                a word in the status column `QC`, or `"To follow (subheading)"` for the lines below
+                that subheading.
             times: Treatment of a column of dates, such as `{"Counted at": "use"}`. The values are
                 "use", "ignore", and "day-start" or "day-end" for dates without a time. Append
-                ",dmy" or ",mdy" for dates such as 03/02/2026.
+                ",dmy" or ",mdy" for dates such as 03/02/2026. Several counts of one item get the
+                earliest of their times. The time of an order does not apply to its
+                `returned_quantity`.
             occurred_at: Timezone-aware time of the count or movement in lines that state none.
-            changed_orders: Treatment of an order that was booked before with other lines.
-            archived_orders: Treatment of an order that may have been booked in the archived part
-                of the history.
-            unmatched_returns: Treatment of a return whose sale is not found.
-            repeated_lines: Treatment of an item that an order or a list of stock repeats.
+            changed_orders: Treatment of an order that was booked before with other lines. "update"
+                books the difference, and takes back lines that are no longer listed. It also sells
+                an order that was cancelled, the units that an open reservation lacks, and an order
+                whose number only resembles a booked one. "add" sells the new items and keeps the
+                earlier ones. "skip" changes nothing.
+            archived_orders: Treatment of an order that may have been booked in the archived part of
+                the history. "new" says that whatever the ledger lacks was never booked, and "skip"
+                leaves such orders out. Without partitions, an order needs no answer if its
+                `occurred_at` is after the oldest remaining ledger entry.
+            unmatched_returns: Treatment of a return whose sale is not found. "receive" adds the
+                goods to the stock, which needs the `receive` right. "skip" leaves the return out.
+            repeated_lines: Treatment of an item that an order or a list of stock repeats. "add"
+                adds up the lines. With "once", an item that an order lists under several statuses
+                is sold once, by the status with the most units.
             reference_prefix: Text to put before each order reference, for order numbers that
-                restart or that several shops use.
-            after_undo: Whether a file that was only partly undone is booked in full, or only as
-                far as the undo took it back.
+                restart or that several shops use. At most 100 characters.
+            after_undo: Whether a file that was only partly undone is booked in full, or only as far
+                as the undo took it back. If the undo took back 6 of 10 units, "all" books 10 and
+                "rest" books 6. If the item was counted before the undo, "rest" keeps the counted
+                stock.
             negative_stock: Whether a negative quantity in a stock list or a count rejects its line,
-                which is the default, or counts as 0.
+                which is the default, or counts as 0. A "set" import adds up the lots of an item
+                first.
             new_item_scale: The decimal places of each item that a stock list creates, if its
                 quantity has a fraction or a unit such as kg. By default, a fraction is a question.
-            layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
-                guessed about the columns. The other options override the layout.
+            layout: The `layout` of an earlier report, or the path of a saved one. The other options
+                override the layout. Its guesses are checked again for each file, unless you add
+                their names to its `decided` list. The import asks if a column that the layout reads
+                is missing, but the order of the columns, the separator and the format may change.
             guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
                 warning, rather than raise `AnswerNeeded`.
 
@@ -2189,7 +2247,11 @@ class BlockingInventory:
 
         Raises:
             AnswerNeeded: The file is ambiguous. The error's `questions` list the options that
-                settle it.
+                settle it. A question's `kind` is often the option that answers it: `kind`, `sheet`,
+                `encoding`, `decimal`, `in_units`, `create`, `negative_stock`, `new_item_scale` or
+                `after_undo`. Other kinds name the problem: `column`, `missing_column`,
+                `competing_columns`, `status`, `location`, `line`, `time`, `repeated_level`,
+                `repeated_line`, `changed_order`, `archived_order` and `unmatched_return`.
             InvalidRequest: The file cannot be read, or the options conflict.
             UnknownCount: The stocktake `count` does not exist.
             PermissionDenied: The credential does not permit this kind of import.
@@ -2237,6 +2299,22 @@ class BlockingInventory:
         are kept. It is safe to repeat an undo, including one that was interrupted. Afterwards, the
         same file can be imported again. The call reads the whole history.
 
+        An undo needs the same rights as `reverse`, or the `catalogue` right for an "items" import.
+        It cannot see archived commands. If an id was used for several imports, only the latest is
+        undone. A file that is imported again after its undo gets the id `ID~2`.
+
+        The undo's ledger entries have the reference `undo import ID`. If the file had a delivery
+        `PO-1`, `ledger(reference="PO-1")` also lists that delivery's share of the undo.
+
+        The file's sales and returns no longer count in reports, and units that a customer has
+        already returned are not restocked again. Reversing a return needs some of the item in
+        stock. If `notes` lists returns that stay, repeat the undo after the next delivery. An order
+        that was followed by a count stays booked if it has no `occurred_at`, or has such a return.
+        Otherwise, a later file could change the counted stock.
+
+        The import's commands are found by their idempotency keys, which are `ID:1`, `ID:2` and so
+        on. Avoid the id `shop`, for example, if a till uses keys such as `shop:1041`.
+
         Args:
             import_id: The `import_id` of the import's report.
             dry_run: Report what would change, without changing anything.
@@ -2275,12 +2353,26 @@ class BlockingInventory:
         `kind="items"`. The seq and digest are also written to a small file next to the export, such
         as `stock.csv.json`.
 
+        That file has the fields `what`, `rows`, `seq` and `digest`. For a report or with `at`, it
+        also has `period`. A report's workbook states the period in its title and its page headers.
+
+        An export of items omits `barcode` and `reorder_point` if no item uses them, unless it is
+        for a spreadsheet. Reorder points are in the item's unit, such as kg.
+
+        A report omits rows with only zeros, includes deleted items and locations, and has a row for
+        each unit that an item has had. By event date, it sorts the whole history in temporary files
+        under `TMPDIR`, which take about 110 bytes per ledger entry. Its latest closing stock is
+        always the real stock. For example, if a sale is dated before a plain `set_on_hand` but
+        entered after it, its units also appear in `adjusted` on the day of entry.
+
         Args:
-            path: The file to write.
+            path: The file to write. An existing file or symbolic link is replaced by a new file
+                with the default permissions.
             what: Whether to export levels, items or a report. The report has each item's opening
                 stock, its movements by type, and its closing stock.
-            format: File format. By default, a path that ends in `.xlsx`, `.jsonl` or `.ndjson`
-                gets that format, and any other path gets CSV.
+            format: File format. By default, a path that ends in `.xlsx`, `.jsonl` or `.ndjson` gets
+                that format, and any other path gets CSV. A workbook holds up to 1,048,575 rows and
+                32,767 characters per cell, and has quantities of more than 15 digits as text.
             for_excel: Write codes and names so that a spreadsheet does not alter them, and add
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
@@ -2297,6 +2389,8 @@ class BlockingInventory:
             A report with the number of rows, the seq, the digest, the period and any warnings.
 
         Raises:
+            Unavailable: Archiving or a restore removed data that the running export needed. Nothing
+                is written.
             StorageError: The file cannot be written.
             InvalidRequest: The options conflict, the format cannot represent the data, or the
                 history does not include `at` or the commands that a report needs.
