@@ -256,8 +256,18 @@ def find_items(code: str, **options: Unpack[ReadOptions]) -> PreparedQuery[list[
     """Find the items that have a barcode.
 
     The search covers each item's `barcodes`, and its attributes "barcode", "ean", "gtin" and "upc".
-    A SKU that looks like a GTIN counts as a barcode too. A UPC-A matches the EAN-13 that has an
-    additional leading zero.
+    A SKU that looks like a GTIN counts as a barcode too.
+
+    A GTIN is the product number in an EAN or UPC barcode, and has 8 digits or 11 to 14. Its leading
+    zeros are ignored. Other codes must match exactly.
+
+    If nothing matches, the search looks for a GTIN with a valid check digit inside the code. This
+    covers UPC-E, hyphenated ISBNs, the AIM prefixes that some scanners add, GS1-128 and GS1 Digital
+    Link.
+
+    In a GS1 code, the GTIN may follow a field of variable length, such as the lot number. The
+    scanner must then send the separator character (GS), or brackets as in
+    `(10)LOT7(01)04006381333931`.
 
     Args:
         code: The barcode, as a string.
@@ -372,6 +382,13 @@ def ledger(
 ) -> PreparedQuery[Page[LedgerEntry]]:
     """List ledger entries in the order in which they were applied.
 
+    In an import of orders, a sold line has the cause `sold` whatever its reason. The exceptions are
+    "damaged", "expired", "shrinkage" and "own use" in lower case, unless the order also has a
+    return or cancellation with that reason.
+
+    If an import cannot cancel an order by reversing its sale, as with partitions, it puts the goods
+    back with the cause `received`. The stock report subtracts these entries from the sales instead.
+
     Args:
         sku: List only entries for this SKU.
         location: List only entries at this location.
@@ -412,6 +429,11 @@ def ledger(
 
 def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
     """Get a fingerprint of all stock, for comparing inventories.
+
+    To compute it elsewhere, sum each SKU's `on_hand` over all locations and drop the zeros.
+    Serialize the sorted `[sku, on_hand]` pairs with Python's `json.dumps`, and take the first 16
+    hex digits of the SHA-256 hash. `distinv status` shows a different value, the state digest,
+    which covers all replicated state.
 
     Args:
         **options: See `ReadOptions`.

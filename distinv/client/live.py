@@ -174,6 +174,8 @@ class LiveStock(LiveReads):
     Entering the context does not wait for the servers, and reads raise `Unavailable` until the
     stock has been loaded. During an outage, reads return the last known stock.
 
+    The copy changes only while your code is at an `await`. The client needs the `read` right.
+
     Args:
         client: Client of the cluster to copy.
 

@@ -40,6 +40,13 @@ class AsyncInventory(AsyncMethods):
         If another client sent the command and it is still undecided, `resolve` closes that client's
         session to make the outcome final.
 
+        A key that the client generated works only here. Passing it to a command raises
+        `InvalidRequest`.
+
+        A process tracks up to 20,000 keys with an unknown outcome. If a retry with such a key
+        reaches no server, it raises `OutcomeUnknown` instead of `Unavailable`. For older keys,
+        every failed retry raises `OutcomeUnknown`, and `resolve` may do so too.
+
         Args:
             key: The idempotency key that you chose, or the `idempotency_key` of an error or
                 receipt.
@@ -69,6 +76,18 @@ class AsyncInventory(AsyncMethods):
 
         The iterator never ends, and it resumes automatically after an outage. With partitions,
         changes are ordered only within each partition.
+
+        The filters run in the client, so they save no bandwidth. They also apply within a change:
+        with `prefix="MUG"`, a sale of mugs and plates shows only the mugs. `location` does not
+        filter out changes to items or signals such as `low_stock`. `kinds` matches an `execute` if
+        it matches any of its operations.
+
+        The kinds `fulfill` and `release` include partial shipments and cancellations, so check
+        `subject.state` to see whether the order has ended.
+
+        Writers never wait for watchers. A server sends changes in batches: at most every 10 ms to a
+        few watchers, and once a second to 1,000. If many pages show the same data, feed them all
+        from one watch.
 
         Args:
             prefix: Report only changes to SKUs that start with this prefix.

@@ -42,6 +42,10 @@ class Checkout:
     async def reserve(self, order: OrderNumber, lines: Lines) -> None:
         """Reserve exactly these goods for an order, in place of its earlier basket.
 
+        A delayed command cannot overwrite a later reservation, and a cancelled task needs no
+        cleanup. The number of an archived order starts a new order. If a shipment was undone by
+        hand, cancel the order and use a new number.
+
         Args:
             order: The shop's order number.
             lines: All stocked lines, including any units that are shipped. They may be empty.
@@ -91,6 +95,13 @@ class Checkout:
         grace: float | timedelta = 900.0,
     ) -> list[str]:
         """Ask the shop about each order that has reserved goods, and make the stock agree.
+
+        Several reconcilers may run at once. An answer is discarded if the order has been reserved
+        again in the meantime. An order that needs no correction costs one query and one call of
+        `status_of`. The grace period is measured by this machine's clock.
+
+        An order whose goods were released by hand is no longer reconciled. `reserve` and `ship`
+        take its goods again, or raise `InsufficientStock`.
 
         Args:
             status_of: A function from an order number, as a string, to its committed status. It

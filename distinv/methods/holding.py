@@ -43,13 +43,17 @@ async def hold(
     a thread or task that the block started. It releases one that only the block itself has
     committed, but this is deprecated, and issues a `DeprecationWarning`.
 
+    Blocks with the same idempotency key share one reservation. If a failed block may have left it
+    committed, a warning with its id is logged to `distinv.client`. Release that reservation unless
+    the order is paid.
+
     Code that runs under `asyncio.gather` or `asyncio.to_thread` counts as another task or thread.
     `asyncio.wait_for(inventory.commit(cart), 5)` is the block's own commit, but in Python 3.11,
     `wait_for` runs a function of yours as another task.
 
     The servers track repeated commits for the newest 200 open orders that have any, and older
     committed orders are always kept. A block can miss another client's commit if its own commit was
-    interrupted or had an unknown outcome, or if the servers are older than release 0.4.
+    interrupted or had an unknown outcome.
 
     Args:
         lines: Quantities to reserve, as for `reserve`.

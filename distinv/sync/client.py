@@ -379,6 +379,12 @@ class LiveStock(live.LiveReads):
     advances. Afterward, reads raise `Unavailable` at once until the load has finished. A forked
     process instead serves its parent's copy, if there is one, and `is_current` is false.
 
+    To give forked workers that fallback, call `wait` in the parent before it forks. A copy that was
+    being updated at the fork is not inherited.
+
+    If a page must never wait, first call `wait(timeout=0)`, which raises `Unavailable` until the
+    copy is loaded. The copy can change between any two reads.
+
     Args:
         client: Blocking client of the cluster to copy. With any other kind of client or a store,
             reads raise `ConfigError`.

@@ -39,6 +39,17 @@ class CommandOptions(TypedDict, total=False):
     `TooManyKeys` if it has an idempotency key. On a cluster, it can also raise `Unavailable` (not
     applied), `OutcomeUnknown` (possibly applied) or `PermissionDenied`.
 
+    Rejected commands get a seq too, so seqs have gaps only after a restore. A duration can be a
+    number of seconds or a `timedelta`. A reference or an idempotency key can be a string or a
+    `UUID`.
+
+    When a command is repeated with its idempotency key, only `note`, `occurred_at`, `late` and the
+    order of the lines may differ. A reservation or a stocktake is then returned in its current
+    state.
+
+    A call can take longer than its `timeout` in two cases. A failed order across partitions needs
+    time to clean up, and a query for the details of a result or an error has a timeout of its own.
+
     Attributes:
         reason: Short reason for the change, such as "sold", "returned" or "damaged". At most 64
             characters. "Reasons" in the manual lists the few that have a meaning.

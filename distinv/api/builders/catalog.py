@@ -41,6 +41,10 @@ def put_item(
 
     Fields that are None keep their current value, or get their default for a new item.
 
+    After a change of unit or scale, the item's earlier commands cannot be reversed, and open
+    stocktakes must count it again. The same applies if you delete the item, and create it again
+    with another unit or scale.
+
     Args:
         sku: SKU of the item, 1 to 128 characters. SKUs are case-sensitive.
         name: Display name.
@@ -143,6 +147,8 @@ def put_location(
     name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
 ) -> Call[Location]:
     """Create a location, or change whether stock can be sold from it.
+
+    Existing reservations remain valid if their location becomes unsellable.
 
     Args:
         name: Name of the location, 1 to 128 characters.

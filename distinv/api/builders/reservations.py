@@ -50,6 +50,12 @@ def reserve(
     when the reservation expires. In a checkout, the idempotency key is the attempt, and the
     reference is the order. See "Checkout" in the manual.
 
+    If many reservations expire at once, their units go back on sale in batches of about 1,000
+    lines. A reservation that is waiting for its batch already counts as expired.
+
+    Your credential must allow all of the `locations`. A `Line` that names its own location is taken
+    from there.
+
     Args:
         lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
@@ -96,6 +102,9 @@ def backorder(
     only the stock that exceeds them. `watch` reports `backorder_ready` when the goods for this
     order and all older ones are there. Then call `commit` or `fulfill`.
 
+    The signal is repeated if the goods are taken away and come back, or if the order is changed and
+    is still ready.
+
     Args:
         lines: Quantities to order, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
@@ -132,6 +141,8 @@ def amend(
     """Replace the open lines of a reservation.
 
     The reservation keeps its id, state and deadline. Only an increase is checked against the stock.
+
+    The `locations` and `keep` that were passed to `reserve` do not apply.
 
     Args:
         reservation: The reservation or its id.
@@ -226,6 +237,9 @@ def release(
 
     Without `lines`, this has no effect if the reservation has already been released or has expired.
 
+    If a SKU is reserved at several locations, the location that was reserved last is released
+    first. To choose the location, pass `Line(sku, quantity, location)`.
+
     Args:
         reservation: The reservation or its id.
         lines: Quantities to release, or None for all that are open. Releasing the last open unit
@@ -259,6 +273,15 @@ def fulfill(
     """Ship the open units of a reservation, or a part of them.
 
     Only a backorder can fail for lack of stock. The reference defaults to that of the reservation.
+
+    If a SKU is reserved at several locations, the location that was reserved first ships first. To
+    choose the location, pass `Line(sku, quantity, location)`.
+
+    The last call decides the final state. If you ship 7 of 10 units and then release 3, the state
+    is `released`. In the opposite order, it is `fulfilled`.
+
+    Repeating a call with `lines` and the same idempotency key returns the reservation as it was
+    right after that shipment.
 
     Args:
         reservation: The reservation or its id.

@@ -55,6 +55,12 @@ def ship(
     The units count as sold, unless the reason is one of the few that mean something else, such as
     "damaged". Use `adjust` for write-offs and for returns to a supplier.
 
+    In an exchange, one `execute` ships goods and takes goods back. If both operations have the same
+    reason, and it is "returned", "cancelled" or "correction", the shipment still counts as sold.
+
+    The message of `InsufficientStock` may name up to three other locations that have the item, if
+    your credential can read all locations.
+
     Args:
         lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
@@ -128,6 +134,10 @@ def adjust(
 
     An adjustment is never a sale, and its location need not be sellable. Use it to write goods off,
     or with the reason "returned" to send them back to a supplier.
+
+    If you remove 46 of 50 units while open orders need 7, the error's shortage has `requested=46`
+    and `available=43`. The client then reads the level to explain this in the message, which needs
+    the `read` right and can take up to a second.
 
     Args:
         lines: Non-zero changes, as a mapping from SKU to change, a `Line`, or a sequence of lines.
@@ -255,6 +265,16 @@ def reverse(
     reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
     leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
+    That second call needs a new idempotency key. The first receipt lists the goods that were left
+    out in `already_counted`.
+
+    A call with `location` or `restock=False` always changes the stock as a return does. Every
+    `ship`, `purchase` and `fulfill` is a sale for these rules, even a write-off with the reason
+    "damaged". Pass "correction" to lower a write-off that was too high.
+
+    Reversing a whole exchange undoes both its return and its shipment. To take back only the
+    replacement, pass it as `lines`.
+
     With "correction" or "cancelled", reports lower the sales instead of showing a return. To send a
     delivery back to its supplier, use `adjust`. Reversing a delivery that has been counted since
     logs a warning, unless the reason is "correction" or "returned".
@@ -267,9 +287,9 @@ def reverse(
     return or the undo shared an `execute` with other movements, the undo can only be reversed in
     full. If such a return was undone in several steps, reverse the newest step first.
 
-    From protocol 5 on, reversing a count does not read ordinary sales, returns or their
-    corrections. It can still need too much history if several hundred late sales were dated before
-    the count, or if you restore a count long after reversing it.
+    Reversing a count can need too much history, and is then rejected. This can happen if several
+    hundred late sales were dated before the count, or if you restore a count long after reversing
+    it.
 
     Args:
         seq: The receipt or the seq of the command to reverse.
