@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from attrs import evolve
 from documents import DOCS, blocks
 
 from distinv import InsufficientStock, InventoryStore, ItemNotEmpty, StaleVersion, UnknownItem
@@ -71,6 +72,26 @@ def test_concurrent_merges_move_the_stock_once(store: InventoryStore) -> None:
     with pytest.raises(UnknownItem):
         merge(Interrupted(store, lambda store: merge(store, "OLD", "NEW")), "OLD", "NEW")
     assert store.level("NEW").on_hand == 8
+
+
+def test_rename_keeps_the_stock_and_the_fields_of_an_item(store: InventoryStore) -> None:
+    rename = guide("rename")
+    rename.__globals__["merge"] = guide("merge")
+    store.put_item("RYE", name="Rye", unit="kg", scale=3, attributes={"bin": 4}, barcodes=["17"])
+    store.receive({"RYE": 1250}, location="annex")
+    store.set_reorder_point("RYE", 500)
+    old = store.put_item("RYE", discontinued=True)
+    with pytest.raises(StaleVersion):
+        rename(store, "RYE", "NEW")
+
+    rename(store, "RYE", "FLOUR")
+    (new,) = store.find_items("17")
+    assert new == evolve(old, sku="FLOUR", version=new.version, as_of=new.as_of)
+    assert store.level("FLOUR", "annex").on_hand == 1250
+    assert store.get_reorder_point("FLOUR") == 500
+
+    rename(store, "OLD", "PLAIN")  # This item has no reorder point.
+    assert store.available("PLAIN") == 3
 
 
 def test_shipment_is_dispatched_once_even_after_keys_expire(
