@@ -16,7 +16,7 @@ MONTH_US = 30 * 86_400_000_000
 
 def guide(name: str) -> Any:
     """Return the function with this name from the how-to guides."""
-    (block,) = [each for each in blocks(DOCS / "use/howto.md") if f"\ndef {name}(" in each.text]
+    (block,) = [each for each in blocks(DOCS / "use/howto.md") if f"def {name}(" in each.text]
     return block.execute()[name]
 
 
