@@ -72,6 +72,10 @@ class AsyncMethods:
 
         Fields that are None keep their current value, or get their default for a new item.
 
+        After a change of unit or scale, the item's earlier commands cannot be reversed, and open
+        stocktakes must count it again. The same applies if you delete the item, and create it again
+        with another unit or scale.
+
         Args:
             sku: SKU of the item, 1 to 128 characters. SKUs are case-sensitive.
             name: Display name.
@@ -221,6 +225,8 @@ class AsyncMethods:
     ) -> Location:
         """Create a location, or change whether stock can be sold from it.
 
+        Existing reservations remain valid if their location becomes unsellable.
+
         Args:
             name: Name of the location, 1 to 128 characters.
             sellable: Whether stock can be shipped or reserved there. With None, a new location is
@@ -291,6 +297,12 @@ class AsyncMethods:
         when the reservation expires. In a checkout, the idempotency key is the attempt, and the
         reference is the order. See "Checkout" in the manual.
 
+        If many reservations expire at once, their units go back on sale in batches of about 1,000
+        lines. A reservation that is waiting for its batch already counts as expired.
+
+        Your credential must allow all of the `locations`. A `Line` that names its own location is taken
+        from there.
+
         Args:
             lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
@@ -352,6 +364,9 @@ class AsyncMethods:
         only the stock that exceeds them. `watch` reports `backorder_ready` when the goods for this
         order and all older ones are there. Then call `commit` or `fulfill`.
 
+        The signal is repeated if the goods are taken away and come back, or if the order is changed and
+        is still ready.
+
         Args:
             lines: Quantities to order, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
@@ -397,6 +412,8 @@ class AsyncMethods:
         """Replace the open lines of a reservation.
 
         The reservation keeps its id, state and deadline. Only an increase is checked against the stock.
+
+        The `locations` and `keep` that were passed to `reserve` do not apply.
 
         Args:
             reservation: The reservation or its id.
@@ -514,6 +531,9 @@ class AsyncMethods:
 
         Without `lines`, this has no effect if the reservation has already been released or has expired.
 
+        If a SKU is reserved at several locations, the location that was reserved last is released
+        first. To choose the location, pass `Line(sku, quantity, location)`.
+
         Args:
             reservation: The reservation or its id.
             lines: Quantities to release, or None for all that are open. Releasing the last open unit
@@ -551,6 +571,15 @@ class AsyncMethods:
         """Ship the open units of a reservation, or a part of them.
 
         Only a backorder can fail for lack of stock. The reference defaults to that of the reservation.
+
+        If a SKU is reserved at several locations, the location that was reserved first ships first. To
+        choose the location, pass `Line(sku, quantity, location)`.
+
+        The last call decides the final state. If you ship 7 of 10 units and then release 3, the state
+        is `released`. In the opposite order, it is `fulfilled`.
+
+        Repeating a call with `lines` and the same idempotency key returns the reservation as it was
+        right after that shipment.
 
         Args:
             reservation: The reservation or its id.
@@ -627,6 +656,12 @@ class AsyncMethods:
 
         The units count as sold, unless the reason is one of the few that mean something else, such as
         "damaged". Use `adjust` for write-offs and for returns to a supplier.
+
+        In an exchange, one `execute` ships goods and takes goods back. If both operations have the same
+        reason, and it is "returned", "cancelled" or "correction", the shipment still counts as sold.
+
+        The message of `InsufficientStock` may name up to three other locations that have the item, if
+        your credential can read all locations.
 
         Args:
             lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
@@ -723,6 +758,10 @@ class AsyncMethods:
 
         An adjustment is never a sale, and its location need not be sellable. Use it to write goods off,
         or with the reason "returned" to send them back to a supplier.
+
+        If you remove 46 of 50 units while open orders need 7, the error's shortage has `requested=46`
+        and `available=43`. The client then reads the level to explain this in the message, which needs
+        the `read` right and can take up to a second.
 
         Args:
             lines: Non-zero changes, as a mapping from SKU to change, a `Line`, or a sequence of lines.
@@ -874,6 +913,16 @@ class AsyncMethods:
         reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
         leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
+        That second call needs a new idempotency key. The first receipt lists the goods that were left
+        out in `already_counted`.
+
+        A call with `location` or `restock=False` always changes the stock as a return does. Every
+        `ship`, `purchase` and `fulfill` is a sale for these rules, even a write-off with the reason
+        "damaged". Pass "correction" to lower a write-off that was too high.
+
+        Reversing a whole exchange undoes both its return and its shipment. To take back only the
+        replacement, pass it as `lines`.
+
         With "correction" or "cancelled", reports lower the sales instead of showing a return. To send a
         delivery back to its supplier, use `adjust`. Reversing a delivery that has been counted since
         logs a warning, unless the reason is "correction" or "returned".
@@ -886,9 +935,9 @@ class AsyncMethods:
         return or the undo shared an `execute` with other movements, the undo can only be reversed in
         full. If such a return was undone in several steps, reverse the newest step first.
 
-        From protocol 5 on, reversing a count does not read ordinary sales, returns or their
-        corrections. It can still need too much history if several hundred late sales were dated before
-        the count, or if you restore a count long after reversing it.
+        Reversing a count can need too much history, and is then rejected. This can happen if several
+        hundred late sales were dated before the count, or if you restore a count long after reversing
+        it.
 
         Args:
             seq: The receipt or the seq of the command to reverse.
@@ -1282,8 +1331,18 @@ class AsyncMethods:
         """Find the items that have a barcode.
 
         The search covers each item's `barcodes`, and its attributes "barcode", "ean", "gtin" and "upc".
-        A SKU that looks like a GTIN counts as a barcode too. A UPC-A matches the EAN-13 that has an
-        additional leading zero.
+        A SKU that looks like a GTIN counts as a barcode too.
+
+        A GTIN is the product number in an EAN or UPC barcode, and has 8 digits or 11 to 14. Its leading
+        zeros are ignored. Other codes must match exactly.
+
+        If nothing matches, the search looks for a GTIN with a valid check digit inside the code. This
+        covers UPC-E, hyphenated ISBNs, the AIM prefixes that some scanners add, GS1-128 and GS1 Digital
+        Link.
+
+        In a GS1 code, the GTIN may follow a field of variable length, such as the lot number. The
+        scanner must then send the separator character (GS), or brackets as in
+        `(10)LOT7(01)04006381333931`.
 
         Args:
             code: The barcode, as a string.
@@ -1470,6 +1529,13 @@ class AsyncMethods:
 
         This returns one page. Use `iter_ledger` to get all rows.
 
+        In an import of orders, a sold line has the cause `sold` whatever its reason. The exceptions are
+        "damaged", "expired", "shrinkage" and "own use" in lower case, unless the order also has a
+        return or cancellation with that reason.
+
+        If an import cannot cancel an order by reversing its sale, as with partitions, it puts the goods
+        back with the cause `received`. The stock report subtracts these entries from the sales instead.
+
         Args:
             sku: List only entries for this SKU.
             location: List only entries at this location.
@@ -1520,6 +1586,13 @@ class AsyncMethods:
         This iterates over all pages of `ledger`, and the options apply to each page. The loop may
         change the inventory; see "Pagination" in the manual.
 
+        In an import of orders, a sold line has the cause `sold` whatever its reason. The exceptions are
+        "damaged", "expired", "shrinkage" and "own use" in lower case, unless the order also has a
+        return or cancellation with that reason.
+
+        If an import cannot cancel an order by reversing its sale, as with partitions, it puts the goods
+        back with the cause `received`. The stock report subtracts these entries from the sales instead.
+
         Args:
             sku: List only entries for this SKU.
             location: List only entries at this location.
@@ -1559,6 +1632,11 @@ class AsyncMethods:
         **options: Unpack[NoOptions],
     ) -> Digest:
         """Get a fingerprint of all stock, for comparing inventories.
+
+        To compute it elsewhere, sum each SKU's `on_hand` over all locations and drop the zeros.
+        Serialize the sorted `[sku, on_hand]` pairs with Python's `json.dumps`, and take the first 16
+        hex digits of the SHA-256 hash. `distinv status` shows a different value, the state digest,
+        which covers all replicated state.
 
         Args:
             read, min_seq, timeout: See `ReadOptions`.
@@ -1973,13 +2051,17 @@ class AsyncMethods:
         a thread or task that the block started. It releases one that only the block itself has
         committed, but this is deprecated, and issues a `DeprecationWarning`.
 
+        Blocks with the same idempotency key share one reservation. If a failed block may have left it
+        committed, a warning with its id is logged to `distinv.client`. Release that reservation unless
+        the order is paid.
+
         Code that runs under `asyncio.gather` or `asyncio.to_thread` counts as another task or thread.
         `asyncio.wait_for(inventory.commit(cart), 5)` is the block's own commit, but in Python 3.11,
         `wait_for` runs a function of yours as another task.
 
         The servers track repeated commits for the newest 200 open orders that have any, and older
         committed orders are always kept. A block can miss another client's commit if its own commit was
-        interrupted or had an unknown outcome, or if the servers are older than release 0.4.
+        interrupted or had an unknown outcome.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.
