@@ -81,6 +81,7 @@ if TYPE_CHECKING:
     from distinv.errors import VersionMismatch as VersionMismatch
     from distinv.errors import WatchCompacted as WatchCompacted
     from distinv.errors import WrongEventLoop as WrongEventLoop
+    from distinv.import_report import ImportReport as ImportReport
     from distinv.layout import Layout as Layout
     from distinv.layout import SkipRule as SkipRule
     from distinv.methods.checkout import Checkout as Checkout
@@ -94,7 +95,6 @@ if TYPE_CHECKING:
     from distinv.model import Cursor as Cursor
     from distinv.model import Digest as Digest
     from distinv.model import ExportReport as ExportReport
-    from distinv.model import ImportReport as ImportReport
     from distinv.model import Item as Item
     from distinv.model import LedgerEntry as LedgerEntry
     from distinv.model import Level as Level
@@ -151,10 +151,11 @@ else:
             TooManyKeys TooManyLines Unavailable UnknownCount UnknownItem UnknownLocation
             UnknownReservation UpgradeNeeded VersionMismatch WatchCompacted WrongEventLoop
         """,
+        "distinv.import_report": "ImportReport",
         "distinv.layout": "Layout SkipRule",
         "distinv.model": """
             MAIN Answer AttributeValue Change ChangeLine Count CountLine Cursor Digest ExportReport
-            ImportReport Item LedgerEntry Level LevelChange Line LineError Lines Location LowStock
+            Item LedgerEntry Level LevelChange Line LineError Lines Location LowStock
             Page Period Progress Question Read Receipt Remainder Reservation ReservationState
             Shortage StatusCount UndoReport
         """,

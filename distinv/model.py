@@ -18,9 +18,12 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar
 
 from attrs import Factory, field, frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidQuantity
-from distinv.layout import Layout
+
+if TYPE_CHECKING:  # Shows type checkers the alias at the end of this module.
+    from distinv.import_report import ImportReport as ImportReport
 
 T = TypeVar("T")
 
@@ -254,8 +257,8 @@ class CountLine:
     variance: int = field(init=False, default=Factory(_variance, takes_self=True))
     """`counted - expected`, which is added to `on_hand` when the stocktake is applied."""
     counted_at: datetime | None = field(default=None, eq=False, kw_only=True)
-    """Time of the physical count. It is None for a line that release 0.2 or earlier recorded, and
-    for a `set_on_hand` in `Receipt.superseded`, whose ledger entry has the time.
+    """Time of the physical count. It is None if the time was not recorded, and for a `set_on_hand`
+    in `Receipt.superseded`, whose ledger entry has the time.
     """
 
 
@@ -380,11 +383,11 @@ class LedgerEntry:
     occurred_at: datetime | None = None
     """Time of the event according to the caller. Entries are ordered by `seq`, not by this time."""
     reverses: int | None = field(default=None, eq=False, kw_only=True)
-    """Seq of the command that a reversal undoes. Servers of release 0.4 or earlier omit it."""
+    """Seq of the command that a reversal undoes."""
     breakdown: Mapping[str, int] = field(factory=dict, eq=False, kw_only=True)
     """`delta`, divided by cause: received, sold, returned, not_restocked, transferred, adjusted or
     counted. A correction has the causes of what it undoes, with the opposite sign. Its cause is
-    unknown if that command is archived, or if the server runs release 0.4 or earlier.
+    unknown if that command is archived.
     """
     counted_at: datetime | None = field(default=None, eq=False, kw_only=True)
     """Time of the physical count that this entry applies, if there is one and its time is known."""
@@ -537,73 +540,6 @@ class LevelChange:
 
 
 @frozen
-class ImportReport:
-    """The result of an import. The whole file was accepted if `errors` is empty.
-
-    `lines` is the sum of `applied`, `replayed`, `refused` and `without_effect`, unless the import
-    stopped early or was a dry run.
-    """
-
-    import_id: str
-    """Id of the import. Importing the same file with the same id again has no effect, unless
-    the import has been undone with `undo_import`.
-    """
-    lines: int
-    """Number of non-empty lines, excluding the header."""
-    applied: int
-    """Number of lines that this run applied."""
-    replayed: int
-    """Number of lines that an earlier run had already applied."""
-    refused: int
-    """Number of rejected lines."""
-    errors: tuple[LineError, ...]
-    """Errors for the first 1,000 rejected lines, in file order."""
-    seq: int
-    """Seq of the last command sent, or 0 if none was sent."""
-    dry_run: bool = False
-    without_effect: int = 0
-    """Number of lines that need no action, such as titles, totals and lines without a quantity."""
-    notes: tuple[str, ...] = ()
-    """Human-readable notes on what was detected or assumed while reading the file."""
-    unused_columns: tuple[str, ...] = ()
-    """Headings of the columns that were ignored."""
-    new_item_count: int = 0
-    new_items: tuple[str, ...] = ()
-    """SKUs of the first 1,000 new items."""
-    new_locations: tuple[str, ...] = ()
-    level_change_count: int = 0
-    """Number of levels that change, based on the stock when the import started."""
-    largest_changes: tuple[LevelChange, ...] = ()
-    questions: tuple[Question, ...] = ()
-    """The questions behind the rejected lines, one for each kind and subject."""
-    statuses: tuple[StatusCount, ...] = ()
-    """The order statuses in the file."""
-    columns: Mapping[str, str] = field(factory=dict, hash=False)
-    """The meaning of each heading that was read, in the form of the `columns` option."""
-    layout: Layout | None = None
-    """The layout by which the file was read. Pass it to later imports of such files."""
-    unconfirmed: tuple[str, ...] = ()
-    """Headings of the columns whose role, or whose being ignored, was a guess."""
-    totals: Mapping[str, Mapping[str, Decimal]] = field(factory=dict, hash=False)
-    """By location and unit, the sum of a stock list's quantities, or else the net change."""
-    doubts: tuple[Question, ...] = ()
-    """The columns and texts that the import did not understand, and so ignored. `notes` has their
-    texts too. The last answer of each confirms what the import did, and ends the doubt.
-    """
-    outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
-    """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
-    `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry
-    run, or `unchanged` if no line had to be applied.
-    """
-
-    @outcome.default
-    def _outcome(self) -> str:
-        if self.refused:
-            return "partial" if self.applied else "rejected"
-        return "previewed" if self.dry_run else "applied" if self.applied else "unchanged"
-
-
-@frozen
 class Remainder:
     """A part of an import that could not be undone."""
 
@@ -715,3 +651,5 @@ class Digest:
 
 
 load_older_pickles(globals())
+# Pickles contain this path too, and their reader could do nothing about a warning.
+deprecated_aliases(__name__, {"ImportReport": "distinv.import_report.ImportReport"}, warn=False)

@@ -162,7 +162,8 @@ def test_only_the_cli_imports_the_testing_package_and_only_lazily() -> None:
 
 
 FORBIDDEN = {
-    "model layout errors config entry": (
+    "model errors config entry": "layout",
+    "model layout import_report errors config entry": (
         "wire core server inventory api files methods store runtime client cli"
     ),
     "credentials": "core server inventory api files methods store runtime client plugins cli",
@@ -188,6 +189,18 @@ def test_lower_layers_do_not_import_upper_ones(lower: str, upper: str) -> None:
     lowers, uppers = ([f"distinv.{name}" for name in names.split()] for names in (lower, upper))
     assert {*lowers, *uppers} <= MODULES
     assert {module for module in importers(*uppers) if under(module, *lowers)} == set()
+
+
+def test_model_and_errors_do_not_load_the_layout_indirectly() -> None:
+    imports = {module_of(path): modules_in(imports_of(path, lazy=False)) for path in FILES}
+    loaded: set[str] = set()
+    pending = {"distinv.model", "distinv.errors"}
+    while pending:
+        module = pending.pop()
+        loaded.add(module)
+        pending |= imports[module] - loaded
+    assert "distinv._util.messages" in loaded
+    assert "distinv.layout" not in loaded
 
 
 RAW_MODULES = "protocol.history protocol.queries protocol.compatibility apply state database"
@@ -248,7 +261,7 @@ def test_no_cycles_between_packages() -> None:
 
     def package_of(module: str) -> str:
         name = [*module.split("."), ""][1]
-        return "_util" if name in ("entry", "errors", "layout", "model") else name
+        return "_util" if name in ("entry", "errors", "import_report", "layout", "model") else name
 
     packages = TopologicalSorter()
     for path in FILES:

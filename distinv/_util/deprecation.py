@@ -19,10 +19,14 @@ def _warn(old: str, new: str) -> None:
 
 
 def deprecated_aliases(
-    module: str, names: Mapping[str, str] | None = None, *, moved_to: Sequence[str] = ()
+    module: str,
+    names: Mapping[str, str] | None = None,
+    *,
+    moved_to: Sequence[str] = (),
+    warn: bool = True,
 ) -> None:
     """Make old names available in a module. Using an old name emits a warning that gives the new
-    name.
+    name, unless `warn` is false.
 
     Call this at the end of the module, and pass the module's `__name__`. `names` maps each old name
     to its new name. A new name in another module is written as a dotted path. If the whole module
@@ -43,7 +47,8 @@ def deprecated_aliases(
 
     def get(name: str) -> object:
         if name in aliases:
-            _warn(f"{module}.{name}", aliases[name])
+            if warn:
+                _warn(f"{module}.{name}", aliases[name])
             source, _, new_name = aliases[name].rpartition(".")
             return getattr(import_module(source or module), new_name)
         if name == "__all__":  # `import *` falls back to the namespace, which lacks the aliases.

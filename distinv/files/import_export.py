@@ -25,10 +25,10 @@ from distinv.files.reading.opening import above_headings
 from distinv.files.reading.options import ReadingOptions, check_options
 from distinv.files.reading.table import Table
 from distinv.files.timing.unused import check_unused_times
+from distinv.import_report import ImportReport
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.rules import is_text
 from distinv.layout import Layout
-from distinv.model import ImportReport
 
 LOGGER = logging.getLogger("distinv.files")
 IMPORT_ID_CHARS = 100

@@ -13,7 +13,8 @@ from attrs import evolve
 
 from distinv._util.messages import Message, join_messages
 from distinv.errors import AnswerNeeded, InvalidQuantity
-from distinv.model import Answer, ImportReport, Question
+from distinv.import_report import ImportReport
+from distinv.model import Answer, Question
 
 Spelling: TypeAlias = Callable[[Mapping[str, Any]], str]
 """Returns the text with which a user of one interface passes these options of `import_file`."""

@@ -15,18 +15,10 @@ from uuid import UUID
 from distinv.api.arguments import text_id
 from distinv.api.past_arguments import end_of, start_of
 from distinv.api.values import RejectionError
+from distinv.import_report import ImportReport
 from distinv.layout import Layout
 from distinv.methods.async_methods import AsyncMethods
-from distinv.model import (
-    Change,
-    Count,
-    ExportReport,
-    ImportReport,
-    Progress,
-    Receipt,
-    StatusMeaning,
-    UndoReport,
-)
+from distinv.model import Change, Count, ExportReport, Progress, Receipt, StatusMeaning, UndoReport
 
 
 class AsyncInventory(AsyncMethods):

@@ -28,6 +28,7 @@ from distinv.api.cursors import cursor_of
 from distinv.api.values import (
     RejectionError,
 )
+from distinv.import_report import ImportReport
 from distinv.layout import Layout
 from distinv.methods import holding
 from distinv.methods.async_inventory import AsyncInventory
@@ -41,7 +42,6 @@ from distinv.model import (
     Cursor,
     Digest,
     ExportReport,
-    ImportReport,
     Item,
     LedgerEntry,
     Level,

@@ -24,8 +24,8 @@ from distinv.files.text_options import (
     status_mapping,
     time_mapping,
 )
+from distinv.import_report import ImportReport
 from distinv.layout import Layout
-from distinv.model import ImportReport
 from distinv.web.bodies import Upload
 from distinv.web.downloads import add_period
 from distinv.web.operations import Call, operation, query_arguments

@@ -19,7 +19,8 @@ from distinv.errors import AnswerNeeded, InvalidRequest
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import ExportReport, ImportReport
+    from distinv.import_report import ImportReport
+    from distinv.model import ExportReport
 
 _SHARED_OPTIONS = (
     "format",

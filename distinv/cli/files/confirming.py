@@ -13,7 +13,8 @@ from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.questions import QUESTIONS_SHOWN, answer
 from distinv.files.reviewing.review import LayoutReview
-from distinv.model import Answer, ImportReport, Question
+from distinv.import_report import ImportReport
+from distinv.model import Answer, Question
 
 ATTENDANCE_S = 60
 """Time to wait for a first key. Scripts, `ssh -t` and CI jobs have a terminal but no person."""

@@ -21,8 +21,8 @@ from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
 from distinv.files.reviewing.review import LayoutReview, combined, confirmed
 from distinv.files.reviewing.saved_layouts import SavedLayouts, config_folder, save_layout
+from distinv.import_report import ImportReport
 from distinv.layout import Layout
-from distinv.model import ImportReport
 
 
 class _Result(NamedTuple):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from distinv.cli.output import print_table, say
 
 if TYPE_CHECKING:
-    from distinv.model import ImportReport
+    from distinv.import_report import ImportReport
 
 _ROWS_SHOWN = 20
 _PREVIEW_ROWS = 5

@@ -31,9 +31,10 @@ from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
+from distinv.import_report import ImportReport
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
-from distinv.model import Count, ImportReport, LevelChange, Location, Shortage
+from distinv.model import Count, LevelChange, Location, Shortage
 
 ShowProgress = Callable[[int, int], object]
 T = TypeVar("T")

@@ -17,8 +17,9 @@ from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem, VersionMismatch
 from distinv.files.export.exporting import COLUMNS
 from distinv.files.reading.table import Table
+from distinv.import_report import ImportReport
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
-from distinv.model import ImportReport, LedgerEntry, Page
+from distinv.model import LedgerEntry, Page
 
 LEAVES_HISTORY = Message(
     "exported stock comes without its history; if you import a file or an order that the old "

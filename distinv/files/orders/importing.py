@@ -43,8 +43,9 @@ from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import ImportRow, NothingToDo
 from distinv.files.words import TOTALS, status_key
+from distinv.import_report import ImportReport
 from distinv.inventory.protocol.rules import is_text
-from distinv.model import ImportReport, LevelChange
+from distinv.model import LevelChange
 
 _CHARGE = Message("with a total, a shipping charge or a fee")
 _STAYS_BACK = Message("orders whose goods have come back were not sold again")

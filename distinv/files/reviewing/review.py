@@ -16,8 +16,9 @@ from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles
 from distinv.files.reviewing.matching import Match, exact_match, nearest_match
 from distinv.files.reviewing.saved_layouts import SavedLayouts, file_name_of
 from distinv.files.suggesting.dated_sheets import is_period
+from distinv.import_report import ImportReport
 from distinv.layout import IGNORE, Layout
-from distinv.model import MAIN, Answer, ImportReport, Question
+from distinv.model import MAIN, Answer, Question
 
 if TYPE_CHECKING:
     from distinv.files.suggesting.draft import Draft

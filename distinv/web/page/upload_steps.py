@@ -22,7 +22,7 @@ from distinv.api.history.reading import (
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
 from distinv.files.reviewing.review import confirmed
-from distinv.model import ImportReport
+from distinv.import_report import ImportReport
 from distinv.web.page import upload_layouts
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile

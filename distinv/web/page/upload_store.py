@@ -14,7 +14,8 @@ import anyio
 
 from distinv.files.reviewing.review import LayoutReview
 from distinv.files.reviewing.saved_layouts import SavedLayouts
-from distinv.model import Answer, ImportReport, Question, UndoReport
+from distinv.import_report import ImportReport
+from distinv.model import Answer, Question, UndoReport
 from distinv.web.page.language import Language
 from distinv.web.page.upload_layouts import LayoutChange
 from distinv.web.problems import RequestError

@@ -1,0 +1,83 @@
+"""`ImportReport`, which is separate from `model` because it contains the importer's `Layout`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Literal
+
+from attrs import field, frozen
+
+from distinv._util.pickles import load_older_pickles
+from distinv.layout import Layout
+from distinv.model import LevelChange, LineError, Question, StatusCount
+
+
+@frozen
+class ImportReport:
+    """The result of an import. The whole file was accepted if `errors` is empty.
+
+    `lines` is the sum of `applied`, `replayed`, `refused` and `without_effect`, unless the import
+    stopped early or was a dry run.
+    """
+
+    import_id: str
+    """Id of the import. Importing the same file with the same id again has no effect, unless
+    the import has been undone with `undo_import`.
+    """
+    lines: int
+    """Number of non-empty lines, excluding the header."""
+    applied: int
+    """Number of lines that this run applied."""
+    replayed: int
+    """Number of lines that an earlier run had already applied."""
+    refused: int
+    """Number of rejected lines."""
+    errors: tuple[LineError, ...]
+    """Errors for the first 1,000 rejected lines, in file order."""
+    seq: int
+    """Seq of the last command sent, or 0 if none was sent."""
+    dry_run: bool = False
+    without_effect: int = 0
+    """Number of lines that need no action, such as titles, totals and lines without a quantity."""
+    notes: tuple[str, ...] = ()
+    """Human-readable notes on what was detected or assumed while reading the file."""
+    unused_columns: tuple[str, ...] = ()
+    """Headings of the columns that were ignored."""
+    new_item_count: int = 0
+    new_items: tuple[str, ...] = ()
+    """SKUs of the first 1,000 new items."""
+    new_locations: tuple[str, ...] = ()
+    level_change_count: int = 0
+    """Number of levels that change, based on the stock when the import started."""
+    largest_changes: tuple[LevelChange, ...] = ()
+    questions: tuple[Question, ...] = ()
+    """The questions behind the rejected lines, one for each kind and subject."""
+    statuses: tuple[StatusCount, ...] = ()
+    """The order statuses in the file."""
+    columns: Mapping[str, str] = field(factory=dict, hash=False)
+    """The meaning of each heading that was read, in the form of the `columns` option."""
+    layout: Layout | None = None
+    """The layout by which the file was read. Pass it to later imports of such files."""
+    unconfirmed: tuple[str, ...] = ()
+    """Headings of the columns whose role, or whose being ignored, was a guess."""
+    totals: Mapping[str, Mapping[str, Decimal]] = field(factory=dict, hash=False)
+    """By location and unit, the sum of a stock list's quantities, or else the net change."""
+    doubts: tuple[Question, ...] = ()
+    """The columns and texts that the import did not understand, and so ignored. `notes` has their
+    texts too. The last answer of each confirms what the import did, and ends the doubt.
+    """
+    outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
+    """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
+    `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry
+    run, or `unchanged` if no line had to be applied.
+    """
+
+    @outcome.default
+    def _outcome(self) -> str:
+        if self.refused:
+            return "partial" if self.applied else "rejected"
+        return "previewed" if self.dry_run else "applied" if self.applied else "unchanged"
+
+
+load_older_pickles(globals())
