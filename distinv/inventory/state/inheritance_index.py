@@ -1,5 +1,10 @@
 """The index of the reversals that inherit a reference from the commands that they undo.
 
+After an upgrade, or after `salvage` has found the table damaged, a *backfill* scans the history in
+steps of a few thousand commands, and keeps its position in the state row. A server takes at least
+ten steps a second, and an `InventoryStore` takes one with each command. Queries take none. A
+history without reversals needs no scan.
+
 Invariants:
 
 1. Every unarchived reversal is listed under each reference that it inherits, unless it is in
