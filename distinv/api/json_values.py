@@ -25,6 +25,8 @@ In JSON, such a field is accompanied by `NAME_str`, which has the ids as decimal
 """
 
 _SCALARS = frozenset({str, int, bool, type(None)})
+_VALUE_MODULES = ("distinv.model", "distinv.import_report")
+"""The modules whose classes msgspec can encode as they are."""
 _signature = cache(signature)
 
 
@@ -63,7 +65,7 @@ def _encodable(value: Any) -> Any:
         return page | {"archived_to": value.archived_to} if value.archived_to else page
     if isinstance(value, Receipt):
         _ = value.levels  # Levels are computed lazily, and the encoder skips unset fields.
-    if kind in _SCALARS or kind.__module__ == Page.__module__:
+    if kind in _SCALARS or kind.__module__ in _VALUE_MODULES:
         return value
     if isinstance(value, DistinvError):
         return {**plain_error(value), "detail": str(value)}
