@@ -19,6 +19,9 @@ from reference.markdown import table
 DOCS = Path(__file__).parents[2] / "docs"
 _SEEDS = 12
 """Number of examples per command. tests/operations checks that they include every operation."""
+_EVERYDAY = ("purchase", "ship", "reserve", "commit", "fulfill", "release", "receive", "reverse")
+"""The commands that lead the table of rights."""
+_CURRENT_NAMES = {"set_thresholds": "set_reorder_point"}
 
 
 def _tag(operation: type) -> int:
@@ -45,10 +48,12 @@ def _commands() -> list[str]:
 
 def _rights() -> Iterator[tuple[str, ...]]:
     routes = {each.name: f"`{each.method} {each.path}`" for each in OPERATIONS}
-    for name in _commands():
+    others = [name for name in _commands() if name not in _EVERYDAY]
+    for name in [*_EVERYDAY, *others]:
         oldest = _operations_of(name)[0]
         across = oldest.across.name.lower().replace("_", " ")
-        yield f"`{name}`", f"`{oldest.right}`", routes.get(name, "none"), across
+        shown = _CURRENT_NAMES.get(name, name)
+        yield f"`{shown}`", f"`{oldest.right}`", routes.get(name, "none"), across
 
 
 def _tags() -> Iterator[tuple[str, ...]]:
