@@ -34,7 +34,7 @@ from distinv.testing.simulator.simulation import Outcome, simulate
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = tuple(sorted({*DOCS.rglob("*.md")} - {DOCS / "benchmarks/report.md"}))
+PAGES = tuple(sorted({*DOCS.rglob("*.md")} - {*DOCS.glob("benchmarks/**/report.md")}))
 
 _BLOCK = re.compile(
     r"(?:^<!-- test: (?P<mark>.*?) -->\n)?^```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
-from documents import DOCS, table
+from documents import DOCS, ROOT, table
 
 from benchmarks.peers import PEERS, STOCK_SYSTEMS
 from benchmarks.peers.postgresql import SETTINGS
 from benchmarks.peers.redis_aof import RedisAof
+
+DISKS = {"0.1 ms per sync": "benchmarks", "2 ms per sync (simulated)": "benchmarks/2ms"}
 
 
 def test_report_lists_every_peer_with_its_guarantees(
@@ -33,3 +37,15 @@ def test_benchmarks_page_lists_every_postgresql_setting() -> None:
     assert documented == [
         (f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()
     ]
+
+
+def test_readme_repeats_the_figures_of_both_reports() -> None:
+    rows = table(ROOT / "README.md", ("calls per second", *DISKS))
+    assert len(rows) >= 3
+    for disk, folder in DISKS.items():
+        report = json.loads((DOCS / folder / "report.json").read_text("utf-8"))
+        results = {(each["what"], each["peer"]): each for each in report["workers"]["rows"]}
+        for row in rows:
+            rate = results[row["calls per second"], "distinv"]["per_s"]["median"]
+            ratio = results[row["calls per second"], "postgresql-early"]["times_per_s"]["median"]
+            assert row[disk] == f"{rate:,.0f} (ratio {ratio:.2f})"
