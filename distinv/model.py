@@ -652,4 +652,8 @@ class Digest:
 
 load_older_pickles(globals())
 # Pickles contain this path too, and their reader could do nothing about a warning.
-deprecated_aliases(__name__, {"ImportReport": "distinv.import_report.ImportReport"}, warn=False)
+deprecated_aliases(
+    __name__,
+    {"ImportReport": "distinv.import_report.ImportReport", "Layout": "distinv.layout.Layout"},
+    warn=False,
+)

@@ -561,14 +561,13 @@ def list_uncounted(
         since: Also leave out the levels that were counted at or after this time, in an open or
             applied stocktake or by `set_on_hand` with the reason "count". Use it if several
             stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
-            without a variance and archived counts qualify too. Counts that were applied before
-            release 0.3 have no time, so their levels are listed. A date means the start of that
-            local day.
+            without a variance and archived counts qualify too. A date means the start of that local
+            day.
         **options: See `ReadOptions`.
 
     Raises:
         UnknownCount: The stocktake does not exist.
-        VersionMismatch: `since` is set, and the server is older than release 0.5.
+        VersionMismatch: `since` is set, and the server is too old to support it.
     """
     cursor = None if after is None else level_cursor(after)
     query = queries.UncountedQuery(id_of(count), text(prefix), cursor, exact_int(limit))

@@ -1034,8 +1034,7 @@ class AsyncMethods:
         superseded lines before it records any part. Splitting a call with a key requires that right.
         `resolve` raises `OutcomeUnknown` until all parts are recorded, and then returns the last part's
         receipt. With a key, a watch shows the first line of each split with the reason "split sheet"
-        and a fingerprint. Do not send such a call while any server is older than release 0.5, because
-        that server would report success after the first part.
+        and a fingerprint.
 
         With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
         unknown or superseded. A warning is logged if the item moved between two shelves, unless they
@@ -1841,14 +1840,13 @@ class AsyncMethods:
             since: Also leave out the levels that were counted at or after this time, in an open or
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
-                without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed. A date means the start of that
-                local day.
+                without a variance and archived counts qualify too. A date means the start of that local
+                day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
-            VersionMismatch: `since` is set, and the server is older than release 0.5.
+            VersionMismatch: `since` is set, and the server is too old to support it.
         """
         given = query_options(options, read, min_seq, timeout)
         return await self._backend.query_page(
@@ -1880,14 +1878,13 @@ class AsyncMethods:
             since: Also leave out the levels that were counted at or after this time, in an open or
                 applied stocktake or by `set_on_hand` with the reason "count". Use it if several
                 stocktakes share a location. A count's time is its `occurred_at`, if it has one. Counts
-                without a variance and archived counts qualify too. Counts that were applied before
-                release 0.3 have no time, so their levels are listed. A date means the start of that
-                local day.
+                without a variance and archived counts qualify too. A date means the start of that local
+                day.
             read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
-            VersionMismatch: `since` is set, and the server is older than release 0.5.
+            VersionMismatch: `since` is set, and the server is too old to support it.
         """
         given = query_options(options, read, min_seq, timeout)
         query_builders.checked(given)

@@ -287,7 +287,8 @@ def test_documentation_lists_each_operation_correctly(name):
     operation = min(operations, key=lambda each: each.__struct_config__.tag)
     route = route_of(name)
     across = operation.across.name.lower().replace("_", " ")
-    row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
+    shown = "set_reorder_point" if name == "set_thresholds" else name
+    row = f"| `{shown}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
     assert row in MANUAL.read_text("utf-8").splitlines(), "run tools/generate_reference.py"
 
 

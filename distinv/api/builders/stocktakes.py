@@ -55,8 +55,7 @@ def record_count(
     superseded lines before it records any part. Splitting a call with a key requires that right.
     `resolve` raises `OutcomeUnknown` until all parts are recorded, and then returns the last part's
     receipt. With a key, a watch shows the first line of each split with the reason "split sheet"
-    and a fingerprint. Do not send such a call while any server is older than release 0.5, because
-    that server would report success after the first part.
+    and a fingerprint.
 
     With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
     unknown or superseded. A warning is logged if the item moved between two shelves, unless they
