@@ -235,14 +235,18 @@ class Nemesis:
     async def _wait_ready(self, *servers: ServerProcess) -> None:
         """Wait until each server knows the leader. Skip servers that another fault has stopped.
 
+        Leaders are being killed meanwhile, so the servers may never be ready at the same moment.
         Raises ServerFailed on timeout.
         """
+        late = list(servers)
         with anyio.move_on_after(_READY_S):
-            while not all(server.is_ready or server.name in self._held for server in servers):
+            while True:
+                late = [server for server in late if not server.is_ready]
+                if all(server.name in self._held for server in late):
+                    return
                 await anyio.sleep(_POLL_S)
-            return
-        late = " ".join(server.name for server in servers if not server.is_ready)
-        raise ServerFailed(f"servers not ready after {_READY_S:.0f} s: {late}")
+        names = " ".join(server.name for server in late)
+        raise ServerFailed(f"servers not ready after {_READY_S:.0f} s: {names}")
 
     async def _fill_disk(self, fault: Fault) -> None:
         server = self._servers[-1]
