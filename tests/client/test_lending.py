@@ -157,7 +157,9 @@ def test_interrupted_command_without_key_is_applied_once_and_watches_continue(
     stock.wait()
     for function in ("Endpoint.flush", "Lender._wait", "OpenCalls.finish"):
         sold += interrupt_in(function, lambda: client.ship({"MUG": 1}), press_ctrl_c)
-        interrupt_in(function, lambda: client.available("MUG"), press_ctrl_c)
+        interrupt_in(function, client.list_locations, press_ctrl_c)
+        in_short_read = "ShortReads._measure" if function == "OpenCalls.finish" else function
+        interrupt_in(in_short_read, lambda: client.available("MUG"), press_ctrl_c)
         stock.wait(client.put_item(function).version)
         assert stock.available("MUG") == STOCK - sold
 
