@@ -216,24 +216,29 @@ class Lender(selectors.DefaultSelector):
         Return None as soon as anything unusual happens, and leave that to the loop.
         """
         session = offer.session
-        socket = offer.socket
         now = monotonic_us()
         try:
             loan.call = loan.submit(session, now)
         except DistinvError:
             return None  # The loop will report the same error.
-        if session.traffic.short_reads.open:
-            if not self._try_short_read(offer, loan, now):
-                return None
-            for completion in session.completions:
-                if completion.call != loan.call:
-                    continue
-                if completion.error is not None:
-                    return None  # The loop delivers every failure.
-                session.completions.remove(completion)
-                session.router.on_prompt_response()
-                return completion
-            now = monotonic_us()  # The datagram was not the answer, which may still come.
+        if not session.traffic.short_reads.open:
+            return self._exchange_with_timers(offer, loan, now)
+
+        if not self._try_short_read(offer, loan, now):
+            return None
+        completion = _completion_of(session, loan.call)
+        if completion is None:  # The datagram was not the answer, which may still come.
+            return self._exchange_with_timers(offer, loan, monotonic_us())
+        if completion.error is not None:
+            return None  # The loop delivers every failure.
+        session.completions.remove(completion)
+        session.router.on_prompt_response()
+        return completion
+
+    def _exchange_with_timers(self, offer: _Offer, loan: Loan, now: int) -> Completion | None:
+        """Send and receive for a submitted call, until it succeeds or needs the loop."""
+        session = offer.session
+        socket = offer.socket
         resends_before = session.resends
         while True:
             datagrams = session.traffic.flush(now)
@@ -254,9 +259,8 @@ class Lender(selectors.DefaultSelector):
             now = monotonic_us()
             for data, address in socket.receive(offer.address):
                 session.traffic.receive(data, address, now)
-            for completion in session.completions:
-                if completion.call != loan.call:
-                    continue
+            completion = _completion_of(session, loan.call)
+            if completion is not None:
                 if completion.error is not None:
                     return None  # The loop records the failure for the call's idempotency key.
                 session.completions.remove(completion)
@@ -380,6 +384,13 @@ class Lender(selectors.DefaultSelector):
             was_rung = self._bell.acquire(timeout=nap_s)
             if not was_rung:
                 naps += 1
+
+
+def _completion_of(session: ClientSession, call: int) -> Completion | None:
+    for completion in session.completions:
+        if completion.call == call:
+            return completion
+    return None
 
 
 def _nap_s(offer: _Offer) -> float:
