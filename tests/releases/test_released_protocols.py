@@ -28,18 +28,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {
-    "messages.HeartbeatAck.applied",
-    "messages.HeartbeatAck.former_ids",
-    "messages.ShortAnswer",
-    "messages.ShortQuery",
-    "messages.StatusReply.cuts",
-    "messages.StatusReply.former_ids",
-    "messages.StatusReply.joins",
-    "messages.StatusReply.journal_damage_us",
-    "messages.StoreReport.relays",
-    "messages.StoreReport.unheard",
-}
+UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
@@ -51,8 +40,9 @@ FEATURES = {
     "ROW_CHECKSUMS SHORTAGE_HINTS STATE_COMPARISON UNANIMOUS_BOOTSTRAP",
     5: "CHECKS_REJECTIONS EARLIEST_SHELF INHERITANCE_INDEX LANDMARKS LEDGER_FACTS OWNED_ITEMS "
     "HEIR_INDEX PROGRESS_REPORTS STAGED_REMOVAL TRUSTED_SIGNALS",
+    6: "REASONS_IN_ANY_CASE SHORT_READS",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 
