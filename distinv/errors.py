@@ -285,7 +285,7 @@ class ItemNotEmpty(Rejected):
 
 
 class ItemDiscontinued(Rejected):
-    """The item is discontinued and can no longer be received."""
+    """The item is discontinued and can no longer be received or backordered."""
 
     code = "item_discontinued"
 
