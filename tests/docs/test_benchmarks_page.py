@@ -49,3 +49,14 @@ def test_readme_repeats_the_figures_of_both_reports() -> None:
             rate = results[row["calls per second"], "distinv"]["per_s"]["median"]
             ratio = results[row["calls per second"], "postgresql-early"]["times_per_s"]["median"]
             assert row[disk] == f"{rate:,.0f} (ratio {ratio:.2f})"
+
+
+def test_readme_repeats_the_failover_time_and_the_ratio_with_a_long_history() -> None:
+    readme = " ".join((ROOT / "README.md").read_text("utf-8").split())
+    report = json.loads((DOCS / "benchmarks/report.json").read_text("utf-8"))
+    failover = report["write_gap_ms"]
+    gap_ms = failover["peers"]["distinv"]["killed"]["median"]
+    assert f"resume in {gap_ms:.0f} ms (median of {failover['kills']} kills)" in readme
+    results = {(each["what"], each["peer"]): each for each in report["orders"]["rows"]}
+    ratio = results["64 callers", "postgresql-early"]["times_per_s"]["median"]
+    assert f"the ratio for 64 callers was {ratio:.2f}." in readme
