@@ -76,4 +76,5 @@ def test_excerpt_matches_its_source_file(block: Block) -> None:
 def test_documented_application_tests_pass(tmp_path: Path) -> None:
     for number, block in enumerate(documented_blocks("pytest")):
         (tmp_path / f"test_{number}.py").write_text(block.text, "utf-8")
-    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True)
+    command = [sys.executable, "-m", "pytest", "-q", "-pno:schemathesis"]  # It is slow to import.
+    subprocess.run(command, cwd=tmp_path, check=True)

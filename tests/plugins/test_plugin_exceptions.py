@@ -130,6 +130,6 @@ def test_suite_fails_for_an_exception_in_a_thread(tmp_path: Path) -> None:
         "from typo_plugins import open_with_thread\n"
         "TestIt = TransportSuite.of(open_with_thread)\n"
     )
-    run = run_module(tmp_path, "transport thread", "pytest -x -k closing_ends")
+    run = run_module(tmp_path, "transport thread", "pytest -pno:schemathesis -x -k closing_ends")
     assert run.returncode == 1
     assert FRAME in run.stdout

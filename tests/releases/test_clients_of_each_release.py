@@ -197,18 +197,18 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
     return entries
 
 
-@pytest.mark.parametrize(("newest", "release"), [*RELEASES.items()][1:], indirect=["release"])
-@pytest.mark.parametrize("seed", sweep(range(10), default=1))
-def test_old_server_stores_the_same_bytes_under_its_protocols(
-    release: Path, newest: int, seed: int
+@pytest.mark.parametrize("seed", range(10))
+def test_old_servers_store_the_same_bytes_under_their_protocols(
+    seed: int, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    logs = [random_log(seed, protocol) for protocol in range(1, newest + 1)]
-    old = subprocess.run(
-        [sys.executable, HERE / "any_release_machine.py"],
-        input=msgspec.msgpack.encode(logs),
-        env={"PYTHONPATH": str(release)},
-        stdout=subprocess.PIPE,
-        check=True,
-    )
-    for entries, expected in zip(logs, msgspec.msgpack.decode(old.stdout), strict=True):
-        assert observe(entries) == expected
+    logs = [random_log(seed, protocol) for protocol in RELEASES]
+    today = [observe(entries) for entries in logs]
+    for newest, commit in [*RELEASES.items()][1:]:
+        old = subprocess.run(
+            [sys.executable, HERE / "any_release_machine.py"],
+            input=msgspec.msgpack.encode(logs[:newest]),
+            env={"PYTHONPATH": str(extract(commit, tmp_path_factory))},
+            stdout=subprocess.PIPE,
+            check=True,
+        )
+        assert msgspec.msgpack.decode(old.stdout) == today[:newest], commit

@@ -55,6 +55,7 @@ CONFIG = evolve(
     limits=evolve(quick().limits, log_keep_entries=4),
 )
 ALONE_S = 10 * CONFIG.timing.discovery_window_us / SECOND
+POLL_S = 0.05  # A status costs more than the work of an idle server between two polls.
 DELIVERIES = 8
 FOREIGN_FILES = (
     "lost+found/#1234",
@@ -284,10 +285,10 @@ async def check_restart_with_others(shop, stage):
     first, second = shop.others()
     async with shop.victim() as victim, first, second, shop.client() as client:
         servers = [victim, first, second]
-        await eventually(lambda: has_full_strength(servers, stage.cluster_id))
+        await eventually(lambda: has_full_strength(servers, stage.cluster_id), every_s=POLL_S)
         assert await client.available("MUG") == stage.stock
         await client.ship({"MUG": stage.stock})
-        await eventually(lambda: has_full_strength(servers, stage.cluster_id))
+        await eventually(lambda: has_full_strength(servers, stage.cluster_id), every_s=POLL_S)
         assert victim.status().former_ids == stage.former_ids, "the interruption has cost an id"
         assert not victim.status().put_back_us, "no disk has been rolled back"
     # A second cluster that has come and gone would have left an archive.

@@ -45,13 +45,16 @@ class Shop(VirtualCluster):
 
     def check(self) -> None:
         running = self.running
-        if len(running) < 3 or not self.are_all_ready():
+        if len(running) < 3:
             return
         for stopped in running:
             survivors = [server for server in running if server is not stopped]
             ids = [server.id for server in survivors]
             for survivor in survivors:
-                assert is_quorum(survivor.engine.node.sets, ids), (stopped.name, survivor.name)
+                # Readiness is checked last, because it costs much more to compute.
+                if not is_quorum(survivor.engine.node.sets, ids):
+                    assert not self.are_all_ready(), (stopped.name, survivor.name)
+                    return
 
     def wait(self, holds: Callable[[], object], *, ready: list[Server] | None = None) -> None:
         """Run until `holds()`. The servers in `ready` must stay ready."""

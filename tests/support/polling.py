@@ -13,7 +13,9 @@ DEADLINE_S = 30
 _POLL_S = 0.005
 
 
-async def eventually(condition: Callable[[], object], within_s: float = DEADLINE_S) -> None:
+async def eventually(
+    condition: Callable[[], object], within_s: float = DEADLINE_S, every_s: float = _POLL_S
+) -> None:
     """Poll a function, which may be asynchronous, until its result is true. Raises TimeoutError."""
     with anyio.fail_after(within_s):
         while True:
@@ -22,7 +24,7 @@ async def eventually(condition: Callable[[], object], within_s: float = DEADLINE
                 result = await result
             if result:
                 return
-            await anyio.sleep(_POLL_S)
+            await anyio.sleep(every_s)
 
 
 def eventually_blocking(condition: Callable[[], object], within_s: float = DEADLINE_S) -> None:

@@ -396,7 +396,7 @@ def test_election_in_the_manual_passes_the_suite(name: str) -> None:
 def test_example_runs_the_suite_with_a_three_line_test_file(selected: str) -> None:
     lines = (EXAMPLE / "test_lowest_load_election.py").read_text("utf-8").splitlines()
     assert len([line for line in lines if line]) == 3
-    unused = ("-pno:cacheprovider", "-pno:hypothesispytest")
+    unused = ("-pno:cacheprovider", "-pno:hypothesispytest", "-pno:schemathesis")
     ran = subprocess.run(
         [sys.executable, "-m", "pytest", *unused, "-q", "-k", selected, "."],
         cwd=EXAMPLE,

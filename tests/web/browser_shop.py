@@ -26,12 +26,9 @@ from distinv.testing import MemoryCluster
 from distinv.web import make_app
 from distinv.wire.keyring import make_credential
 
+FULL_BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
 # The headless shell has no window to draw, which makes it much faster.
-CHROMIUM = (
-    shutil.which("chromium-headless-shell")
-    or shutil.which("chromium")
-    or shutil.which("google-chrome")
-)
+CHROMIUM = shutil.which("chromium-headless-shell") or FULL_BROWSER
 IN_BROWSER = [
     pytest.mark.slow,
     pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
@@ -245,10 +242,14 @@ class Browser:
             page.context.clear_cookies()
 
 
+def launch(playwright, program=CHROMIUM, **options):
+    return playwright.chromium.launch(executable_path=program, args=_CHEAP_RENDERING, **options)
+
+
 @contextmanager
 def chromium():
     with sync_playwright() as playwright:
-        yield Browser(playwright.chromium.launch(executable_path=CHROMIUM, args=_CHEAP_RENDERING))
+        yield Browser(launch(playwright))
 
 
 @contextmanager

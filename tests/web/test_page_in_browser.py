@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -11,15 +10,15 @@ from types import SimpleNamespace
 import pytest
 from anyio.from_thread import start_blocking_portal
 from axe_playwright_python.sync_playwright import Axe
+from browser_shop import FULL_BROWSER, launch
 from playwright.sync_api import expect, sync_playwright
 
 from distinv import sync
 from distinv.testing.processes import ServerProcesses
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
+    pytest.mark.skipif(FULL_BROWSER is None, reason="Chromium is not installed"),
 ]
 expect.set_options(timeout=30_000)
 
@@ -48,10 +47,9 @@ def shop():
 
 @pytest.fixture(scope="module")
 def browser():
+    """The browser that users have, including its cache for the Back button."""
     with sync_playwright() as playwright:
-        yield playwright.chromium.launch(
-            executable_path=CHROMIUM, ignore_default_args=["--disable-back-forward-cache"]
-        )
+        yield launch(playwright, FULL_BROWSER, ignore_default_args=["--disable-back-forward-cache"])
 
 
 @pytest.fixture

@@ -11,7 +11,6 @@ from __future__ import annotations
 import csv
 import io
 import os
-import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -20,6 +19,7 @@ from pathlib import Path
 import pytest
 from anyio.from_thread import start_blocking_portal
 from axe_playwright_python.sync_playwright import Axe
+from browser_shop import IN_BROWSER, launch
 from playwright.sync_api import expect, sync_playwright
 
 from distinv import Change, sync
@@ -29,9 +29,8 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "examples" / "scenarios"))
 
 import retail_data
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 SCREENSHOTS = os.environ.get("DISTINV_SCREENSHOTS")
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed")
+pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
 
 SPARE = 30
@@ -118,7 +117,7 @@ def day():
     ):
         try:
             with sync_playwright() as playwright:
-                browser = playwright.chromium.launch(executable_path=CHROMIUM)
+                browser = launch(playwright)
                 page = browser.new_page(base_url=process.stdout.readline().split()[0])
                 problems = []
                 page.on("pageerror", lambda error: problems.append(error))
@@ -143,7 +142,6 @@ def sales(tmp_path):
     ]
 
 
-@pytest.mark.slow
 def test_a_whole_day_ends_with_the_calculated_stock(day, sales, tmp_path):
     sold = Counter()
     for line in sales:
