@@ -11,7 +11,8 @@ from command_line import CommandLine
 from msgspec.structs import replace
 
 from distinv.cli.doctor.beacon_listener import Observations, SeenServer
-from distinv.cli.doctor.diagnosis import Finding, diagnose
+from distinv.cli.doctor.diagnosis import diagnose
+from distinv.cli.doctor.findings import Finding
 from distinv.config import Config, Network
 from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port

@@ -15,7 +15,8 @@ from support.polling import eventually
 from distinv import Rejected
 from distinv.cli.cluster import status
 from distinv.cli.cluster.limits import with_limits
-from distinv.cli.doctor.diagnosis import Finding, diagnose
+from distinv.cli.doctor.diagnosis import diagnose
+from distinv.cli.doctor.findings import Finding
 from distinv.cli.main import make_parser
 from distinv.client.status import cluster_status
 from distinv.config import Config, Limits, lan

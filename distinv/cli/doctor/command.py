@@ -24,7 +24,7 @@ from distinv.errors import DistinvError, Unavailable
 
 if TYPE_CHECKING:
     from distinv.cli.doctor.beacon_listener import BeaconListener, Observations
-    from distinv.cli.doctor.diagnosis import Finding
+    from distinv.cli.doctor.findings import Finding
     from distinv.client.client import InventoryClient
     from distinv.wire.messages import StatusReply
 
@@ -109,7 +109,7 @@ async def _check_commits(
 
     If there is no leader, return no findings, because other checks report that problem.
     """
-    from distinv.cli.doctor.diagnosis import bad, note
+    from distinv.cli.doctor.findings import bad, note
 
     if not any(reply.leader for reply in replies):
         return []

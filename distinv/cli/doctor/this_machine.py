@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from distinv._util.hosts import format_address, is_link_local
-from distinv.cli.doctor.diagnosis import Finding, bad, note
+from distinv.cli.doctor.findings import Finding, bad, note
 from distinv.discovery.reach import reachability_problem
 from distinv.transport.api import Address
 from distinv.transport.interfaces import ipv6_interfaces

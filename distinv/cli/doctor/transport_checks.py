@@ -9,7 +9,7 @@ from contextlib import suppress
 import anyio
 
 from distinv.cli.cluster.status import describe_transports
-from distinv.cli.doctor.diagnosis import Finding, note
+from distinv.cli.doctor.findings import Finding, note
 from distinv.cli.options import client_transport_of, config_of, secret_of
 from distinv.client.client import InventoryClient
 from distinv.client.status import KnownServer
