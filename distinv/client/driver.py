@@ -237,7 +237,7 @@ class ClientDriver:
 
     def _on_deadline(self, now: int) -> None:
         self.session.traffic.on_deadline(now)
-        for address in self.session.router.probes():
+        for address in self.session.router.watch.probes():
             if address not in self._probing:
                 self._probing[address] = None
                 self._group.start_soon(self._probe, address)
@@ -308,12 +308,13 @@ class ClientDriver:
 
     async def _probe(self, address: Address) -> None:
         try:
-            if type(address) is Dialed:
-                is_closed = await self._connections.probe(address)
-            else:
-                is_closed = await self._transport.probe(address)
-            if is_closed:
-                self.session.router.on_connection_refused(address, monotonic_us())
-                self._alarm.ring()
+            with self._failing_calls_on_error():
+                if type(address) is Dialed:
+                    is_closed = await self._connections.probe(address)
+                else:
+                    is_closed = await self._transport.probe(address)
+                if is_closed:
+                    self.session.router.on_connection_refused(address, monotonic_us())
+                    self._alarm.ring()
         finally:
             del self._probing[address]

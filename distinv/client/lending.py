@@ -232,7 +232,7 @@ class Lender(selectors.DefaultSelector):
         if completion.error is not None:
             return None  # The loop delivers every failure.
         session.completions.remove(completion)
-        session.router.on_prompt_response()
+        session.router.watch.on_prompt_response()
         return completion
 
     def _exchange_with_timers(self, offer: _Offer, loan: Loan, now: int) -> Completion | None:

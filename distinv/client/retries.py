@@ -47,7 +47,7 @@ class Backoff:
 class SilenceDetector:
     """Failure detector for the current server, active while a response is pending.
 
-    It decides when to ping the server and when to give up on it. The router sends the pings.
+    It decides when to ping the server and when to give up on it. `ServerWatch` sends the pings.
 
     If a server answers after the client has given up on it, the server was merely overloaded. The
     detector then doubles its timeout and its ping interval. Without this backoff, thousands of

@@ -21,6 +21,7 @@ from distinv.client.admin.cluster_requests import (
 from distinv.client.context import Context
 from distinv.client.history import HistoryCheck
 from distinv.client.reads import Reads
+from distinv.client.routing.reports import ServerReports
 from distinv.client.routing.router import Router
 from distinv.client.routing.servers import Server, host_and_port
 from distinv.client.short_reads import ShortReads
@@ -80,6 +81,7 @@ class Traffic:
         self._checking = False
         """Whether calls are waiting for the history check of the current server."""
         self.router = Router(context, self)
+        self.reports = ServerReports(context, self.router, self)
         self.dialer = self.router.dialer
         self.stream = CommandStream(context, self.unavailable)
         self.reads = Reads(context, self.unavailable)
@@ -104,7 +106,7 @@ class Traffic:
             HistoryAnswer: self._on_history_answer,
             SessionOpened: self._on_opened,
             SessionEnded: lambda server, message, now: self.closer.ended(message),
-            Servers: self.router.on_servers,
+            Servers: self.reports.on_servers,
             Pong: self._on_pong,
             StatusReply: self._on_status,
             KeyAnswer: self._on_key_answer,
@@ -146,7 +148,7 @@ class Traffic:
     def on_deadline(self, now: int) -> None:
         expected, self._expected_at = self._expected_at, None
         if expected is not None and now - expected > self._timing.client_ping_us:
-            self.router.on_paused(now)
+            self.router.watch.on_paused(now)
             self.stream.on_paused(now)
             self.reads.on_paused(now)
             self.history.on_paused(now)
@@ -171,13 +173,16 @@ class Traffic:
             if self.polls.open and (due := self.polls.deadline()) is not None:
                 first = min(first, due)
         if self.stream.held or self.reads.open or self.closer.open:
-            due = self._sending_due() if self.router.ready else None
+            due = self._sending_due()
             if due is not None and due < first:
                 first = due
         self._expected_at = first
         return first
 
     def _sending_due(self) -> int | None:
+        """Return when a request must be sent or repeated, or None."""
+        if not self.router.ready:
+            return None
         if self._checking:
             return _earlier(self.history.deadline(), self.reads.deadline(paused=False))
         due = self.reads.deadline() if self.reads.open else None
@@ -254,7 +259,7 @@ class Traffic:
             return
         if self.history.allows(server_id):
             self._checking = False
-            self.router.on_own_history()
+            self.reports.on_own_history()
             cut_off = self.router.cut_off(now)
             sent = self.stream.held > 0 and self._pump_commands(server_id, now, cut_off)
             if self.reads.open:
@@ -338,12 +343,12 @@ class Traffic:
         for event in self._endpoint.take_events():
             match event:
                 case LinkReset():
-                    self.router.on_link_reset(event, now)
+                    self.reports.on_link_reset(event, now)
                 case PeerSeen():
-                    self.router.on_peer_seen(event, now)
+                    self.reports.on_peer_seen(event, now)
                 case Notice() if not self.dialer.is_stray(event.address):
                     event = evolve(event, address=host_and_port(event.address))
-                    self.router.on_notice(event, now)
+                    self.reports.on_notice(event, now)
                     if len(self.notices) < NOTICES_MAX:
                         self.notices.append(event)
 
@@ -357,14 +362,14 @@ class Traffic:
         handler = self._handlers.get(type(message))
         if handler is None:
             if isinstance(message, Beacon):
-                self.router.on_beacon(incoming, message, now)
+                self.reports.on_beacon(incoming, message, now)
                 if self.router.table.get(incoming.peer) is not None:
                     # The client adopts the history of the first relay that it sees. A copy of a
                     # shared log still lists the original cluster's servers, and the client might
                     # otherwise switch to one of them because it is nearer.
                     self.history.saw(incoming.peer, message.mark, checked=False)
             elif isinstance(message, ClusterDissolved) and not self.has_results:
-                self.router.on_dissolved(message, now)
+                self.reports.on_dissolved(message, now)
             return
         if not incoming.fresh or incoming.foreign:
             return
@@ -395,7 +400,7 @@ class Traffic:
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
         if not message.held:
-            self.router.on_other_history(server, now)
+            self.reports.on_other_history(server, now)
         elif server.node == self.router.current:
             self.history.on_answer(server.node, message)
 
@@ -414,7 +419,7 @@ class Traffic:
         if message.detail == UNKNOWN_COMMAND and is_older:
             message = replace(message, reason="version_mismatch", detail=UPGRADE_SERVERS)
         self.stream.not_appended(message, now)
-        self.router.on_not_appended(
+        self.reports.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )
 
@@ -431,12 +436,12 @@ class Traffic:
             self.history.on_failed(message.reason, now)
         self.short_reads.on_failed(message.number, now)
         self.reads.failed(message, now)
-        self.router.on_not_appended(
+        self.reports.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )
 
     def _on_pong(self, server: Server, message: Pong, now: int) -> None:
-        self.router.on_pong(server, message, now)
+        self.reports.on_pong(server, message, now)
         if message.number == BUSY_PONG:
             self.polls.on_busy(server.node, now)
 

@@ -276,7 +276,7 @@ class Client(Host):
         if session.traffic.deadline() <= now:
             session.traffic.on_deadline(now)
         self.finish_turn(session.traffic.flush(now), session.traffic.deadline())
-        for address in session.router.probes():
+        for address in session.router.watch.probes():
             self.network.probe(address, partial(self.on_connection_refused, address))
         for completion in session.take_completions():
             assert completion.call not in self.completions, "a call completed twice"

@@ -32,7 +32,7 @@ class Session:
     """A session, with its traffic, router and dialer. It sends whatever is put in `output`."""
 
     def __init__(self):
-        self.traffic = self.router = self.dialer = self
+        self.traffic = self.router = self.watch = self.dialer = self
         self.output, self.completions, self.notices, self.closed = [], [], [], []
         self.to_probe, self.refused, self.timers, self.detached = [], [], [], []
         self.has_dialed, self.linked_address, self.timer_at, self.updates = False, SERVER, NEVER, 0

@@ -60,7 +60,8 @@ class Session:
         self.on_flush = lambda: None
         self.log = []
         self.short_reads = SimpleNamespace(open={}, due_at=NOW + SECOND // 100)
-        self.router = SimpleNamespace(on_prompt_response=lambda: self.log.append("prompt"))
+        watch = SimpleNamespace(on_prompt_response=lambda: self.log.append("prompt"))
+        self.router = SimpleNamespace(watch=watch)
 
     def flush(self, now):
         self.on_flush()

@@ -18,6 +18,7 @@ from routing_kit import (
     info,
 )
 
+from distinv.client.routing.reports import ServerReports
 from distinv.client.routing.router import Router
 from distinv.client.routing.servers import Dialed
 from distinv.entry import Ballot
@@ -62,6 +63,7 @@ class Rig:
         self.endpoint, self.calls = context.endpoint, context.calls.open
         self.requests = RecordingRequests()
         self.router = Router(context, self.requests)
+        self.reports = ServerReports(context, self.router, self.requests)
         self.table = self.router.table
         self.now = T + start
         self.is_awaiting = False
@@ -92,7 +94,7 @@ class Rig:
         self.calls[1] = object()
 
     def beacon(self, node: int, **more) -> None:
-        self.router.on_beacon(*beacon_from(node, **more), self.now)
+        self.reports.on_beacon(*beacon_from(node, **more), self.now)
         self.endpoint.links.setdefault(node, more.get("address", at(node)))
 
     def alive(self, node: int) -> None:
@@ -100,18 +102,18 @@ class Rig:
 
     def pong(self, node: int, leader: int, no_quorum_us: int = 0) -> None:
         message = Pong(self.endpoint.last_ping.get(node, 0), leader, None, no_quorum_us)
-        self.router.on_pong(self.table.get(node), message, self.now)
+        self.reports.on_pong(self.table.get(node), message, self.now)
         self.alive(node)
 
     def listing(self, sender: int, leader: int, ballot: Ballot, *nodes: int) -> None:
         message = Servers(leader, ballot, tuple(map(info, nodes)))
-        self.router.on_servers(self.table.get(sender), message, self.now)
+        self.reports.on_servers(self.table.get(sender), message, self.now)
 
     def refuse(self, node: int, reason: str, leader: int = 0) -> None:
-        self.router.on_not_appended(self.table.get(node), reason, leader, None, self.now)
+        self.reports.on_not_appended(self.table.get(node), reason, leader, None, self.now)
 
     def deny(self, address) -> None:
-        self.router.on_notice(Notice("wrong_key", address, "", rejected=True), self.now)
+        self.reports.on_notice(Notice("wrong_key", address, "", rejected=True), self.now)
 
     def told(self) -> list[str]:
         """Return what the pending requests were told since the last call."""
@@ -158,7 +160,7 @@ def test_replayed_beacon_does_not_make_its_sender_current() -> None:
     rig.beacon(1, fresh=False)
     assert (rig.nodes(), rig.router.current, rig.router.ready) == ([1], None, False)
     rig.told()
-    rig.router.on_peer_seen(PeerSeen(1, at(1)), T)
+    rig.reports.on_peer_seen(PeerSeen(1, at(1)), T)
     assert (rig.router.current, rig.told()) == (1, ["rewind", "resume"])
 
 
@@ -263,10 +265,10 @@ def test_router_runs_the_timers_of_the_dialer() -> None:
 def test_silent_server_is_pinged_then_probed_and_then_left(rig) -> None:
     rig.is_awaiting = True
     rig.endpoint.links[1] = ELSEWHERE
-    assert rig.changes_at(2 * PING, rig.router.probes) == ([], [ELSEWHERE])
+    assert rig.changes_at(2 * PING, rig.router.watch.probes) == ([], [ELSEWHERE])
     assert rig.changes_at(SILENCE, rig.current) == (1, None)
     assert rig.pings()[:4] == [(time * MS, 1) for time in (100, 150, 200, 250)]
-    assert (rig.told(), rig.router.probes()) == (["silent"], [])
+    assert (rig.told(), rig.router.watch.probes()) == (["silent"], [])
 
 
 @pytest.mark.parametrize("event", ["message", "pause", "reply"])
@@ -276,7 +278,7 @@ def test_silence_is_timed_anew_after_a_message_a_pause_or_a_reply(rig, event) ->
     if event == "message":
         rig.alive(1)
     elif event == "pause":
-        rig.router.on_paused(rig.now)
+        rig.router.watch.on_paused(rig.now)
     else:
         rig.router.update(rig.now, awaiting_reply=False)
     assert rig.changes_at(PING + SILENCE, rig.current) == (1, None)
@@ -320,7 +322,7 @@ def test_refused_connection_counts_only_at_the_address_in_use(rig, is_linked) ->
 
 def test_reset_link_repeats_requests_only_for_the_current_server(rig) -> None:
     for node in (2, 1):
-        rig.router.on_link_reset(LinkReset(node, "restarted"), T)
+        rig.reports.on_link_reset(LinkReset(node, "restarted"), T)
     assert rig.told() == ["lost 2", "lost 1", "rewind and pause"]
 
 
@@ -530,11 +532,11 @@ def test_leaderless_server_is_left_for_a_follower_if_the_leader_does_not_answer(
 
 
 def test_newly_linked_server_is_pinged_only_while_a_leader_is_missing(rig) -> None:
-    rig.router.on_peer_seen(PeerSeen(2, ELSEWHERE), T)
+    rig.reports.on_peer_seen(PeerSeen(2, ELSEWHERE), T)
     assert (rig.table.get(2).address, rig.pings()) == (ELSEWHERE, [])
     rig.pong(1, leader=0)
     for node in (3, 9):
-        rig.router.on_peer_seen(PeerSeen(node, at(node)), T)
+        rig.reports.on_peer_seen(PeerSeen(node, at(node)), T)
     assert (rig.pings(), rig.nodes()) == ([(0, 3)], [1, 2, 3])
 
 
@@ -578,7 +580,7 @@ def test_tcp_address_that_leads_to_another_server_is_taken_from_the_old(news, ol
     if news == "beacon":
         rig.beacon(3, address=at(old), fresh=False)
     else:
-        rig.router.on_peer_seen(PeerSeen(9, at(old)), T)
+        rig.reports.on_peer_seen(PeerSeen(9, at(old)), T)
     assert (rig.table.get(old).source_address, rig.told()) == (None, told)
     assert set(rig.endpoint.links) == {1, 2, 3} - {old}
 
@@ -591,30 +593,30 @@ def test_udp_address_is_not_taken_from_a_server() -> None:
 
 def test_dialer_learns_of_a_link_on_a_connection() -> None:
     rig = served(falls_back=True)
-    rig.router.on_peer_seen(PeerSeen(1, Dialed(at(1), T)), T)
+    rig.reports.on_peer_seen(PeerSeen(1, Dialed(at(1), T)), T)
     rig.run(TIMING.client_answer_us)
     assert rig.endpoint.sought == [(T + TIMING.client_answer_us, at(1))]
 
 
 def test_server_with_another_history_is_dropped_and_not_taken_again(rig) -> None:
     first = rig.table.get(1)
-    rig.router.on_other_history(rig.table.get(2), T)
+    rig.reports.on_other_history(rig.table.get(2), T)
     assert (rig.router.current, rig.nodes()) == (1, [1, 3])
-    rig.router.on_other_history(first, T)
+    rig.reports.on_other_history(first, T)
     rig.router.on_alive(first, T)
     rig.beacon(1)
     assert (rig.router.current, rig.nodes(), rig.told()) == (None, [3], ["rewind"])
     assert type(rig.router.unavailable("")) is HistoryMismatch
-    rig.router.on_own_history()
+    rig.reports.on_own_history()
     assert type(rig.router.unavailable("")) is NoServer
 
 
 def test_dissolved_cluster_is_forgotten_only_without_a_current_server(relays) -> None:
     message = ClusterDissolved("shop", CLUSTER, 0)
-    relays.router.on_dissolved(message, T)
+    relays.reports.on_dissolved(message, T)
     assert relays.told() == []
     relays.router.leave(T, silent=False)
-    relays.router.on_dissolved(message, T)
+    relays.reports.on_dissolved(message, T)
     assert (relays.nodes(), relays.told()) == ([], ["rewind", "forget"])
     relays.beacon(2, cluster=CLUSTER + 1)
     relays.beacon(1, cluster=CLUSTER + 1)

@@ -191,7 +191,7 @@ def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> 
     shop.run(outage_us)
     till.has_udp = True
     if outage_us:
-        till.session.router._finder.search_at = shop.now  # This skips 30 to 60 seconds.
+        till.session.router.finder.search_at = shop.now  # This skips 30 to 60 seconds.
     shop.sell()
     shop.run(2 * SECOND)
     assert shop.sell() < 10 * MS

@@ -408,7 +408,7 @@ def test_outdated_client_may_time_out_during_an_election() -> None:
     (client,) = run.clients
     client.on_restore()
     assert not client._is_excused(NoQuorum())
-    client.session.router.on_other_history(client.session.servers[0], client.now)
+    client.session.traffic.reports.on_other_history(client.session.servers[0], client.now)
     assert client._is_excused(NoQuorum())
     assert not client._is_excused(TimedOut())
 

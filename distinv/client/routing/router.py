@@ -1,4 +1,7 @@
-"""Server selection and failover for a client. `finder.py` supplies the servers.
+"""Server selection and failover for a client.
+
+`finder.py` supplies the servers, `reports.py` interprets their messages, and `liveness.py` detects
+their failures. Only this module changes the current server.
 
 The client talks to one *current server*: the leader if it is known and reachable, or else any
 server that answers. The client leaves the current server as soon as it is down or silent, or
@@ -15,18 +18,14 @@ from typing import Protocol
 
 from distinv.client.availability import ConnectionState, unreachable
 from distinv.client.context import Context
-from distinv.client.retries import LeaderProbe, SilenceDetector
+from distinv.client.retries import LeaderProbe
 from distinv.client.routing.finder import Finder
+from distinv.client.routing.liveness import LeaderReach, ServerWatch
 from distinv.client.routing.nearest import Nearest
 from distinv.client.routing.servers import Server
 from distinv.entry import Ballot, NodeId
 from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
-from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
-from distinv.wire.messages import Beacon, ClusterDissolved, Pong, Servers
-
-LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
-"""Failure reasons which mean that the server has no leader, or is not the leader."""
 
 
 class Requests(Protocol):
@@ -71,12 +70,12 @@ class Router:
     """Chooses the server that the client talks to."""
 
     def __init__(self, context: Context, requests: Requests) -> None:
-        self._finder = Finder(
+        self.finder = Finder(
             context, is_bound=lambda: requests.bound, on_forgotten=self._forget_cluster
         )
-        self.table = self._finder.table
-        self.dialer = self._finder.dialer
-        self._problems = self._finder.problems
+        self.table = self.finder.table
+        self.dialer = self.finder.dialer
+        self._problems = self.finder.problems
         self.current: NodeId | None = None
         self.leaderless = False
         """Whether the current server has no leader, and so cannot process commands."""
@@ -92,16 +91,12 @@ class Router:
         answered.
         """
         self._leader_probe = LeaderProbe(timing.client_ping_us, timing.client_named_us)
-        self._silence = SilenceDetector(timing)
-        self._fell_silent: NodeId | None = None
-        """The server that the client last left, if the client left because of a timeout."""
-        self._unreachable: NodeId | None = None
-        """A reported leader that has not answered this client's pings."""
-        self._unreachable_since = 0
+        self.watch = ServerWatch(context, self.table, self.ping)
+        self._silence = self.watch.silence
+        self._reach = LeaderReach(self.table)
         self._calls_since: int | None = None
-        self._nearest: Nearest | None = None
+        self.nearest: Nearest | None = None
         """Latency-based server selection, used only on a shared log."""
-        self._probes: list[Address] = []
 
     @property
     def ready(self) -> bool:
@@ -113,17 +108,17 @@ class Router:
         """The current server, or None while the client has any reason to look for another."""
         if self.leaderless or self._leader_probe.waits_until is not None:
             return None
-        if self._unreachable is not None and self._unreachable == self.table.leader:
+        if self._reach.unreachable is not None and self._reach.unreachable == self.table.leader:
             return None
         return self.current
 
     def unavailable(self, reason: str) -> DistinvError:
         """Return the error that explains why no server has accepted a call."""
-        if self._nearest is not None and self.current is not None and reason == "no_quorum":
+        if self.nearest is not None and self.current is not None and reason == "no_quorum":
             return NoQuorum(
                 "The servers are reachable, but cannot use their shared log. See `distinv status`."
             )
-        leader = self._unreachable_leader
+        leader = self._reach.unreachable_leader
         if leader is not None and reason == "not_leader":
             return self._problems.rejection_from(leader.address) or unreachable(
                 leader, self._current_server
@@ -133,7 +128,8 @@ class Router:
         )
 
     @property
-    def _is_served(self) -> bool:
+    def is_served(self) -> bool:
+        """Whether the client has a current server, and that server has a leader."""
         return self.current is not None and not self.leaderless
 
     @property
@@ -141,28 +137,11 @@ class Router:
         return None if self.current is None else self.table.get(self.current)
 
     @property
-    def _is_leader_hidden(self) -> bool:
-        """Whether the client has searched for a way to the leader, and has found none."""
-        leader = self._leader
-        return leader is not None and leader.is_hidden
-
-    @property
-    def _leader(self) -> Server | None:
-        return None if self.table.leader is None else self.table.get(self.table.leader)
-
-    @property
-    def _unreachable_leader(self) -> Server | None:
-        """The leader, if this client cannot reach it. Otherwise None."""
-        if self.table.leader != self._unreachable:
-            return None
-        return self._leader
-
-    @property
     def connection_state(self) -> ConnectionState:
         current = self._current_server
-        leader = None if self.leaderless else self._leader
+        leader = None if self.leaderless else self._reach.leader
         is_at_leader = current is not None and current is leader
-        is_shared_log = self._nearest is not None
+        is_shared_log = self.nearest is not None
         return ConnectionState(current, leader, is_at_leader, is_shared_log)
 
     def cut_off(self, now: int) -> bool:
@@ -172,79 +151,32 @@ class Router:
         server keeps following it, or sooner if the client has found no way to that server at all.
         The current server must then forward requests to the leader.
         """
-        if self._unreachable is None:
+        if self._reach.unreachable is None:
             return False
-        leader = self._unreachable_leader
+        leader = self._reach.unreachable_leader
         if leader is None or leader.node == self.current or self.leaderless:
             return False
-        return leader.is_hidden or now - self._unreachable_since >= self._silence.timeout_us
+        return leader.is_hidden or now - self._reach.unreachable_since >= self._silence.timeout_us
 
-    def probes(self) -> list[Address]:
-        """Return the addresses to probe. Report closed ports to `on_connection_refused`."""
-        addresses = self._probes
-        self._probes = []
-        return addresses
-
-    # --- Incoming messages and events ---------------------------------------------------------
-
-    def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """Learn of a server and its leader from a beacon, if it is of this client's cluster."""
-        if not self._finder.admits(incoming, beacon, now, is_connected=self.current is not None):
-            return
-        if self.dialer.is_active:
-            self._displace_others(incoming.peer, incoming.address, now)
-        server = self._finder.record(incoming, beacon, now, is_connected=self.current is not None)
-        uses_shared_log = beacon.role in ("relay", "waiting") and beacon.cluster_id != 0
-        if uses_shared_log and self._nearest is None:
-            self._nearest = Nearest(self._random, self._timing)
-        if beacon.leader:
-            self._learn_leader(beacon.leader, beacon.leader_address, beacon.ballot, now)
-        if incoming.fresh:  # A replayed beacon does not prove that its sender is alive.
-            self.on_alive(server, now)
-
-    def _displace_others(self, node: NodeId, address: Address, now: int) -> None:
-        """Stop using a TCP address for other servers, because it now leads to `node`."""
-        if not self.dialer.is_tcp(address):
-            return
-        for other in self.table.all():
-            if other.node == node:
-                continue
-            linked_at = self._endpoint.address_of(other.node)
-            if address not in (other.source_address, linked_at):
-                continue
-            if other.node == self.current:
-                self.leave(now, silent=False)
-            self._endpoint.forget(other.node)
-            other.source_address = None
-            self._requests.link_lost(other.node)
-
-    def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
-        if self.current is None:
-            self._finder.on_dissolved(message, now)
+    # --- Events -------------------------------------------------------------------------------
 
     def _forget_cluster(self) -> None:
-        self._nearest = None
+        self.nearest = None
         self._avoid = None
         self._requests.forget_cluster()
 
-    def on_other_history(self, server: Server, now: int) -> None:
-        """Stop using a server, because it lacks changes that this client has seen."""
-        self._finder.exclude(server, now)
-        if server.node == self.current:
-            self.leave(now, silent=False)
-        self.table.remove(server.node)
-
-    def on_own_history(self) -> None:
-        """Record that the current server's history includes everything this client has seen."""
-        self._problems.other_history = None
+    def use_shared_log(self) -> None:
+        """Choose servers by their latency from now on, because each of them accepts commands."""
+        if self.nearest is None:
+            self.nearest = Nearest(self._random, self._timing)
 
     def on_alive(self, server: Server, now: int) -> None:
         """Record a fresh message from a server, which proves that the server is alive."""
-        if server.node in self._finder.forked:
+        if server.node in self.finder.forked:
             return
-        server.heard_at = self._finder.seen_at = now
-        if server.node == self._unreachable:
-            self._unreachable = None
+        server.heard_at = self.finder.seen_at = now
+        if server.node == self._reach.unreachable:
+            self._reach.unreachable = None
         if self.current is None:
             self._problems.clear()
             self._consider(server, now)
@@ -252,124 +184,18 @@ class Router:
             probe = self._leader_probe
             is_sought = probe.waits_until is not None or probe.ping_at is not None
             if is_sought:  # The client was waiting for this proof to switch to the leader.
-                self._attach(server, now, resume=probe.is_untried)
-
-    def on_pong(self, server: Server, message: Pong, now: int) -> None:
-        """Learn whom a server follows, and leave a current server that has no leader for it."""
-        server.follows = message.leader
-        server.set_time_without_leader(message.no_quorum_us, now)
-        if self._nearest is not None:
-            self._nearest.on_pong(server, message.number, now)
-        if server.node == self.current:
-            if message.leader == 0:
-                self._become_leaderless(now)
-                return
-            # Keep any backoff, since the server may reject the same requests again.
-            self.on_serving(now)
-        if message.leader == 0:
-            return
-        if self._is_served and server.node != self.current:
-            return  # A pong has no ballot, so it must not overrule a current server that works.
-        self._learn_leader(message.leader, message.leader_address, None, now)
-        if self.leaderless and self.ready and message.leader != self.current:
-            self._attach(server, now)  # This server has a leader, unlike the current server.
-
-    def on_servers(self, server: Server, message: Servers, now: int) -> None:
-        """Learn the servers and the leader from a server list, unless its ballot is outdated."""
-        if not message.leader:
-            self._on_leaderless_list(server, message, now)
-            return
-        if message.ballot < self.table.ballot:
-            return
-        if self._has_better_list(server, message):
-            self.table.replace(message.servers, (server.node, self.current), now)
-        server.follows = message.leader
-        self._learn_leader(message.leader, None, message.ballot, now)
-        if server.node == self.current:
-            self.on_serving(now)
-            self._requests.resume()
-        if self._nearest is not None:
-            self._nearest.begin(now)  # A server has joined, left or become ready again.
-
-    def _has_better_list(self, server: Server, message: Servers) -> bool:
-        """Return whether the sender's server list should replace the client's list.
-
-        Comparing ballots is not enough, because a disconnected follower can have the current ballot
-        but an outdated list.
-        """
-        if server.node == self.current:
-            return True
-        # On a shared log, every server calls itself the leader, so that proves nothing.
-        if self._nearest is None and server.node == message.leader:
-            return True
-        return not self._is_served or message.ballot > self.table.ballot
-
-    def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
-        """Handle a server list from a server that has lost its leader.
-
-        Mark the sender as having no leader. Adopt the list only if the sender is the current server
-        and its ballot is up to date.
-        """
-        server.follows = 0
-        if server.node != self.current:
-            return
-        if message.ballot >= self.table.ballot:
-            self.table.replace(message.servers, (server.node, self.current), now)
-        self._become_leaderless(now)
-
-    def on_not_appended(
-        self, server: Server, reason: str, leader: int, address: Address | None, now: int
-    ) -> None:
-        """Handle a request that the current server could not accept, following any leader hint."""
-        if server.node != self.current or reason not in LEADERLESS:
-            return
-        if not leader or leader == server.node:
-            self._become_leaderless(now)
-            return
-        has_changed = self._learn_leader(leader, address, None, now)
-        if reason != "not_leader":
-            return
-        if not has_changed:  # For a new leader, `_learn_leader` has already started the move.
-            self.move_to_leader(now)
-        if self.current == server.node and self._leader_probe.ping_at is None:
-            self._leader_probe.schedule_next_ping(now)  # Keep pinging until the leader answers.
+                self.attach(server, now, resume=probe.is_untried)
 
     def on_serving(self, now: int) -> None:
         """Record that the current server is processing requests, and therefore has a leader."""
         if self.leaderless:
             self.leaderless = False
-            self._finder.slow_down(now)
-
-    def on_link_reset(self, event: LinkReset, now: int) -> None:
-        """Resend the requests that were lost with a link."""
-        self._requests.link_lost(event.peer)
-        if event.peer == self.current:
-            self._requests.rewind(now, pause=True)
-
-    def on_peer_seen(self, event: PeerSeen, now: int) -> None:
-        """Record the address at which a server has completed a handshake, or to which it moved."""
-        self._displace_others(event.peer, event.address, now)
-        server = self.table.get(event.peer)
-        if server is not None:
-            server.source_address = event.address
-            if self.dialer.is_active:
-                self.dialer.on_located(server, event.address, now)
-            self.on_alive(server, now)
-            if self.leaderless:
-                self.ping(server.node, now)  # This server may have a leader.
-
-    def on_notice(self, event: Notice, now: int) -> None:
-        """Record that a server rejected this client.
-
-        Once the cluster's own servers are known, rejections from other addresses are ignored.
-        """
-        if self.table.at(event.address) or not self.table.all():
-            self._problems.note(event, now)
+            self.finder.slow_down(now)
 
     def on_connection_refused(self, address: Address, now: int) -> None:
         """Leave the current server if its address has refused the connection."""
         current = self._current_server
-        if current is not None and address == self._address_of(current):
+        if current is not None and address == self.watch.address_of(current):
             self.leave(now, silent=False)
 
     # --- Choosing a server --------------------------------------------------------------------
@@ -386,31 +212,29 @@ class Router:
         else:
             is_best = server.node == leader
         if is_best or len(self.table) == 1:
-            self._attach(server, now)
+            self.attach(server, now)
         elif self._settle_at is None:
             self._settle_at = now + self._timing.client_ping_us
 
-    def _attach(self, server: Server, now: int, *, resume: bool = True) -> None:
+    def attach(self, server: Server, now: int, *, resume: bool = True) -> None:
         """Switch to `server`. If `resume` is true, resend requests without waiting for the
         backoff.
         """
         if self.current is not None and self.current != server.node:
             self._endpoint.reset(self.current, now)
         self.current = server.node
-        if self._nearest is not None:
+        if self.nearest is not None:
             self.table.leader = server.node  # On a shared log, any server can act as the leader.
-        if server.node == self._fell_silent:
-            self._silence.was_busy()
+        self.watch.on_attached(server.node)
         if server.node == self.table.leader:
             self._leader_probe.is_untried = False
         self._avoid = None
         self._settle_at = None
         self._leader_probe.stop()
         self.leaderless = False
-        self._silence.end()
-        self._finder.slow_down(now)
+        self.finder.slow_down(now)
         if server.follows == 0:
-            self._become_leaderless(now)
+            self.become_leaderless(now)
         self._requests.rewind(now)
         if resume:
             self._requests.resume()
@@ -423,29 +247,28 @@ class Router:
         if self.current is None:
             return
         self._endpoint.reset(self.current, now)
-        self._fell_silent = self.current if silent else None
+        self.watch.on_left(self.current, silent=silent)
         if silent and self.current == self.table.leader:
-            self._mark_unreachable(self.current, now)
-        if self._nearest is not None:
-            self._nearest.begin(now, avoid=self.current)
+            self._reach.mark_unreachable(now)
+        if self.nearest is not None:
+            self.nearest.begin(now, avoid=self.current)
         self._avoid = self.current
         self.current = None
-        self._finder.lost_at = now
+        self.finder.lost_at = now
         self._leader_probe.stop()
         self.leaderless = False
-        self._silence.end()
         self._search_soon(now)
         if silent:
             self._requests.silent(now)
         else:
             self._requests.rewind(now)
 
-    def _learn_leader(
+    def learn_leader(
         self, leader: int, address: Address | None, ballot: Ballot | None, now: int
     ) -> bool:
         """Process a leader hint, and return whether it changed the known leader."""
         node = NodeId(leader)
-        if self._nearest is not None and self._is_served and node != self.current:
+        if self.nearest is not None and self.is_served and node != self.current:
             return False  # On a shared log, every server names itself. `Nearest` chooses instead.
         if address is not None:
             self.table.add_reported(node, address)
@@ -479,9 +302,14 @@ class Router:
         if is_already_waiting and not is_new:
             return
         self._leader_probe.wait(now, resend=resend)
-        if self._is_leader_hidden:
+        if self._reach.is_leader_hidden:
             self._stop_waiting_for_leader(now)
         self._leader_probe.schedule_ping(now)
+
+    def keep_pinging_leader(self, now: int) -> None:
+        """Ping the leader until it answers, because the current server redirects to it."""
+        if self._leader_probe.ping_at is None:
+            self._leader_probe.schedule_next_ping(now)
 
     def _ping_leader(self, now: int) -> None:
         """Ping the leader again while calls wait at another server, slowly if it is cut off."""
@@ -505,9 +333,10 @@ class Router:
             return
         best = nearest.choose(self.table.all())
         if best is not None and best.node != self.current:
-            self._attach(best, now)
+            self.attach(best, now)
 
-    def _become_leaderless(self, now: int) -> None:
+    def become_leaderless(self, now: int) -> None:
+        """Record that the current server has no leader, and look for a server that has one."""
         if not self.leaderless:
             self.leaderless = True
             self._search_soon(now)
@@ -516,33 +345,33 @@ class Router:
 
     def wake(self, now: int) -> None:
         """Search for servers now, because a call was submitted. Searches are rate-limited."""
-        if self._unreachable is not None and self._leader_probe.ping_at is None:
+        if self._reach.unreachable is not None and self._leader_probe.ping_at is None:
             self._leader_probe.ping_at = now  # The leader may be reachable by now.
         if self.current is None:
-            self._finder.hurry()
+            self.finder.hurry()
 
     def _search_soon(self, now: int) -> None:
-        self._finder.search_soon(now)
+        self.finder.search_soon(now)
         self._settle_at = None
 
     def _search(self, now: int) -> None:
         """Look for servers, and schedule the next search. Without a usable server, ping all."""
-        self._finder.search(now, is_urgent=not self._is_served)
-        if self._is_served:
-            self._finder.slow_down(now)
-            if self._nearest is not None:
-                self._nearest.begin(now)
+        self.finder.search(now, is_urgent=not self.is_served)
+        if self.is_served:
+            self.finder.slow_down(now)
+            if self.nearest is not None:
+                self.nearest.begin(now)
             return
         for server in self.table.all():
             self.ping(server.node, now)
-        self._finder.back_off(now, has_calls=bool(self._calls.open))
+        self.finder.back_off(now, has_calls=bool(self._calls.open))
 
     def ping(self, node: NodeId, now: int) -> None:
-        number = self._finder.ping(node, now, is_urgent=not self._is_served)
-        if number is not None and self._nearest is not None:
-            self._nearest.on_ping(number, now)
+        number = self.finder.ping(node, now, is_urgent=not self.is_served)
+        if number is not None and self.nearest is not None:
+            self.nearest.on_ping(number, now)
 
-    # --- Failure detection --------------------------------------------------------------------
+    # --- Timers -------------------------------------------------------------------------------
 
     def update(self, now: int, *, awaiting_reply: bool) -> None:
         """Update the timers at the end of a turn.
@@ -564,60 +393,18 @@ class Router:
         elif self._calls_since is None:
             self._calls_since = now
 
-    def on_prompt_response(self) -> None:
-        """Count a response that has arrived before `update` began to time the silence."""
-        if self._silence.pending_since is None:
-            self._silence.answered()
-
-    def on_paused(self, now: int) -> None:
-        """Restart the silence timer, because this process was paused."""
-        self._silence.on_paused(now)
-
-    def _quiet_since(self) -> int | None:
-        """Return when the current server fell silent, or None if no response is pending."""
-        pending_since = self._silence.pending_since
-        if pending_since is None or self.current is None:
-            return None
-        current = self.table.get(self.current)
-        if current is None or current.heard_at is None or current.heard_at < pending_since:
-            return pending_since
-        return current.heard_at
-
-    def _check_silence(self, now: int) -> None:
-        """Ping a current server that owes a response, probe its port, and at last leave it."""
-        quiet_since = self._quiet_since()
-        if quiet_since is None or self.current is None:
-            return
-        if self._silence.probes(quiet_since, now):
-            current = self.table.get(self.current)
-            if current is not None and (address := self._address_of(current)) is not None:
-                self._probes.append(address)
-        if self._silence.has_timed_out(quiet_since, now):
-            self.leave(now, silent=True)
-        elif self._silence.should_ping(quiet_since, now):
-            self.ping(self.current, now)
-
-    def _mark_unreachable(self, leader: NodeId | None, now: int) -> None:
-        if leader is not None and leader != self._unreachable:
-            self._unreachable = leader
-            self._unreachable_since = now
-
-    def _address_of(self, current: Server) -> Address | None:
-        return self._endpoint.address_of(current.node) or current.address
-
-    # --- Timers -------------------------------------------------------------------------------
-
     def on_deadline(self, now: int) -> None:
         """Run every timer that is due."""
-        self._check_silence(now)
+        if self.current is not None and not self.watch.check(self.current, now):
+            self.leave(now, silent=True)
         if self.dialer.due_at is not None and now >= self.dialer.due_at:
             self.dialer.on_deadline(now)
         self._check_leader_probe(now)
         if self._settle_at is not None and now >= self._settle_at:
             self._settle_for_best(now)
-        if self._nearest is not None:
-            self._find_nearest(self._nearest, now)
-        if now >= self._finder.search_at:
+        if self.nearest is not None:
+            self._find_nearest(self.nearest, now)
+        if now >= self.finder.search_at:
             self._search(now)
         denied_at = self._denied_at()
         if denied_at is not None and now >= denied_at:
@@ -626,10 +413,10 @@ class Router:
     def _check_leader_probe(self, now: int) -> None:
         """Stop waiting for a leader that does not answer, and send the next ping when it is due."""
         probe = self._leader_probe
-        if self._is_leader_hidden:
+        if self._reach.is_leader_hidden:
             self._stop_waiting_for_leader(now)
         if probe.has_timed_out(now):
-            self._mark_unreachable(self.table.leader, now)
+            self._reach.mark_unreachable(now)
             if probe.resend:
                 self._requests.rewind(now)
         if probe.ping_at is not None and now >= probe.ping_at:
@@ -638,13 +425,13 @@ class Router:
     def _settle_for_best(self, now: int) -> None:
         """Take the best server that has answered, because the leader has not answered in time."""
         self._settle_at = None
-        best = self.table.best_alive(self._finder.lost_at, self._avoid)
+        best = self.table.best_alive(self.finder.lost_at, self._avoid)
         if self.current is None and best is not None:
-            self._attach(best, now)
+            self.attach(best, now)
 
     def _stop_waiting_for_leader(self, now: int) -> None:
         """Make the waits for the leader expire now, because there is no way to reach it."""
-        self._mark_unreachable(self.table.leader, now)
+        self._reach.mark_unreachable(now)
         if self._settle_at is not None:
             self._settle_at = now
         if self._leader_probe.waits_until is not None:
@@ -658,27 +445,29 @@ class Router:
         since = self._problems.denied_since
         if self.current is not None or since is None or self._calls_since is None:
             return None
-        return max(since, self._calls_since, self._finder.lost_at) + self._timing.client_denied_us
+        return max(since, self._calls_since, self.finder.lost_at) + self._timing.client_denied_us
 
     def deadline(self) -> int:
         """Return the time at which to call `on_deadline`.
 
         The result is never None, because a search for servers is always scheduled.
         """
-        first = self._finder.search_at
+        first = self.finder.search_at
         for time in (
             self._leader_probe.waits_until,
             self._leader_probe.ping_at,
             self._leader_probe.first_ping_at,
             self._settle_at,
             self.dialer.due_at,
-            None if self._nearest is None else self._nearest.due_at,
+            None if self.nearest is None else self.nearest.due_at,
             self._denied_at() if self.current is None else None,
         ):
             if time is not None and time < first:
                 first = time
         # Silence is timed while a response is pending, and also while the current server has no
         # leader.
-        if self._silence.pending_since is not None and (since := self._quiet_since()) is not None:
-            first = min(first, self._silence.due_at(since))
+        if self._silence.pending_since is not None:
+            since = self.watch.quiet_since(self.current)
+            if since is not None:
+                first = min(first, self._silence.due_at(since))
         return first

@@ -112,7 +112,7 @@ def session_tables(session: ClientSession, limits: Limits) -> dict[str, Table]:
         "window": Table(len(stream._window), limits.session_window),
         "again": Table(len(stream._again)),
         "servers": Table(len(session.router.table), limits.servers_max),
-        "probes": Table(len(session.router._probes), limits.servers_max),
+        "probes": Table(len(session.router.watch._probes), limits.servers_max),
         "notices": Table(len(session.traffic.notices), 16),
         **endpoint_tables(session._endpoint, limits),
     }

@@ -410,7 +410,7 @@ class SimClient(Process):
             session.traffic.on_deadline(now)
         for target, data in session.traffic.flush(now):
             world.send(self.address, target, data)
-        for address in session.router.probes():
+        for address in session.router.watch.probes():
             if world.refuses_connection(address):
                 self.after(400, self._refused, address)
         if self.predates_restore and session.router._problems.other_history is not None:

@@ -1,0 +1,116 @@
+"""Failure detection for a client's current server, and for its way to the leader.
+
+Both classes only judge. The router decides what follows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from distinv.client.context import Context
+from distinv.client.retries import SilenceDetector
+from distinv.client.routing.servers import Server, ServerTable
+from distinv.entry import NodeId
+from distinv.transport.api import Address
+
+
+class ServerWatch:
+    """Watches a current server that owes a response: pings it, probes its port, and gives up."""
+
+    def __init__(
+        self, context: Context, table: ServerTable, ping: Callable[[NodeId, int], None]
+    ) -> None:
+        self.silence = SilenceDetector(context.timing)
+        self._endpoint = context.endpoint
+        self._table = table
+        self._ping = ping
+        self._fell_silent: NodeId | None = None
+        """The server that the client last left, if the client left because of a timeout."""
+        self._probes: list[Address] = []
+
+    def on_attached(self, node: NodeId) -> None:
+        if node == self._fell_silent:
+            self.silence.was_busy()
+        self.silence.end()
+
+    def on_left(self, node: NodeId, *, silent: bool) -> None:
+        self._fell_silent = node if silent else None
+        self.silence.end()
+
+    def on_prompt_response(self) -> None:
+        """Count a response that has arrived before the router began to time the silence."""
+        if self.silence.pending_since is None:
+            self.silence.answered()
+
+    def on_paused(self, now: int) -> None:
+        """Restart the silence timer, because this process was paused."""
+        self.silence.on_paused(now)
+
+    def probes(self) -> list[Address]:
+        """Return the addresses to probe. Report closed ports to the router."""
+        addresses = self._probes
+        self._probes = []
+        return addresses
+
+    def quiet_since(self, current: NodeId | None) -> int | None:
+        """Return when the current server fell silent, or None if no response is pending."""
+        pending_since = self.silence.pending_since
+        if pending_since is None or current is None:
+            return None
+        server = self._table.get(current)
+        if server is None or server.heard_at is None or server.heard_at < pending_since:
+            return pending_since
+        return server.heard_at
+
+    def check(self, current: NodeId, now: int) -> bool:
+        """Ping or probe a silent server when that is due. Return False once it has timed out."""
+        quiet_since = self.quiet_since(current)
+        if quiet_since is None:
+            return True
+        if self.silence.probes(quiet_since, now):
+            server = self._table.get(current)
+            if server is not None and (address := self.address_of(server)) is not None:
+                self._probes.append(address)
+        if self.silence.has_timed_out(quiet_since, now):
+            return False
+        if self.silence.should_ping(quiet_since, now):
+            self._ping(current, now)
+        return True
+
+    def address_of(self, server: Server) -> Address | None:
+        """Return the address at which a closed port proves that the server is down."""
+        return self._endpoint.address_of(server.node) or server.address
+
+
+class LeaderReach:
+    """Records whether this client can reach the leader that the servers report."""
+
+    def __init__(self, table: ServerTable) -> None:
+        self._table = table
+        self.unreachable: NodeId | None = None
+        """A reported leader that has not answered this client's pings."""
+        self.unreachable_since = 0
+
+    @property
+    def leader(self) -> Server | None:
+        return None if self._table.leader is None else self._table.get(self._table.leader)
+
+    @property
+    def is_leader_hidden(self) -> bool:
+        """Whether the client has searched for a way to the leader, and has found none."""
+        leader = self.leader
+        return leader is not None and leader.is_hidden
+
+    @property
+    def unreachable_leader(self) -> Server | None:
+        """The leader, if this client cannot reach it. Otherwise None."""
+        if self._table.leader != self.unreachable:
+            return None
+        return self.leader
+
+    def mark_unreachable(self, now: int) -> None:
+        """Record that the leader does not answer. A repetition keeps the first time."""
+        leader = self._table.leader
+        if leader is not None and leader != self.unreachable:
+            self.unreachable = leader
+            self.unreachable_since = now
