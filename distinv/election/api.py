@@ -107,7 +107,10 @@ class Election(Protocol):
         ...
 
     def on_deadline(self, now: int) -> Iterable[ElectionAction]:
-        """Handle the expiry of the time returned by `deadline`."""
+        """Handle the expiry of the time returned by `deadline`.
+
+        This method is optional if `deadline` always returns None.
+        """
         ...
 
     def deadline(self) -> int | None:

@@ -98,9 +98,16 @@ class Multicast(Protocol):
         """
         ...
 
-    def on_deadline(self, now: int) -> Iterable[MulticastAction]: ...
+    def on_deadline(self, now: int) -> Iterable[MulticastAction]:
+        """Handle the expiry of the time returned by `deadline`.
 
-    def deadline(self) -> int | None: ...
+        This method is optional if `deadline` always returns None.
+        """
+        ...
+
+    def deadline(self) -> int | None:
+        """Return the time in microseconds at which to call `on_deadline`, or None."""
+        ...
 
 
 class OnlyLinks:

@@ -1,17 +1,21 @@
-"""Check plugins against the protocols of their extension points, without calling their methods."""
+"""Check plugins against the protocols of their extension points, without calling their methods.
+
+Some mistakes show only when a method is called. A plugin that may have one gets a proxy, which
+raises `PluginError` at that call. All other plugins are used directly, and pay nothing.
+"""
 
 from __future__ import annotations
 
-import dis
 import inspect
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
-from itertools import pairwise
-from types import FunctionType
-from typing import Any
+from typing import Any, NoReturn
 
 from distinv._util.blame import blaming
+from distinv._util.exception_reports import report_exception
+from distinv.errors import PluginError
 
 # `Refreshing` is omitted, because a discovery for 0.1 may have an unrelated method `refresh`.
 _INTERFACES = {
@@ -25,6 +29,12 @@ _INTERFACES = {
 }
 """For each kind of plugin: its module, its required protocol, and its optional protocols."""
 
+_OPTIONAL_METHODS = {
+    "on_deadline": "when deadline() returns a time",
+    "destroy": "in demos and tests",
+}
+"""The methods of required protocols that a plugin may omit, and when each is needed after all."""
+
 
 def checked(kind: str, name: str, factory: Any) -> Any:
     """Wrap a factory so that it raises a `PluginError` if it fails or returns an invalid plugin."""
@@ -37,7 +47,7 @@ def checked(kind: str, name: str, factory: Any) -> Any:
                 with suppress(Exception):
                     plugin.close()
                 raise TypeError(problems)
-            return plugin
+            return _with_call_checks(kind, name, plugin)
 
     async def create_async(context: object) -> Any:
         with blaming(kind, name):
@@ -46,7 +56,7 @@ def checked(kind: str, name: str, factory: Any) -> Any:
                 with suppress(Exception):
                     await plugin.aclose()
                 raise TypeError(problems)
-            return plugin
+            return _with_call_checks(kind, name, plugin)
 
     return create_async if inspect.iscoroutinefunction(_factory_model(kind)) else create
 
@@ -66,23 +76,28 @@ def _problems(kind: str, plugin: object) -> Iterator[str]:
     if plugin is None:
         yield "the factory returned None"
         return
-    module, required, *optional = _INTERFACES[kind]
-    # Servers never destroy a log, and never wake a plugin that sets no deadline.
-    has_no_timer = _returns_only_literals(getattr(plugin, "deadline", None))
-    unused = ("destroy", "on_deadline") if has_no_timer else ("destroy",)
+    _module, required, *optional = _INTERFACES[kind]
     for protocol in (required, *optional):
-        for name, model in vars(getattr(import_module(f"distinv.{module}"), protocol)).items():
-            if name.startswith("_") or name in unused:
+        for name, model in _members(kind, protocol).items():
+            if name in _OPTIONAL_METHODS:
                 continue
-            if (member := getattr(plugin, name, None)) is None:
-                if protocol == required:
-                    yield f"{name} is missing"
-            elif problem := _mismatch(member, model):
+            member = getattr(plugin, name, None)
+            if member is None and protocol != required:
+                continue
+            if problem := _mismatch(member, model):
                 yield f"{name} {problem}"
+
+
+def _members(kind: str, protocol: str) -> dict[str, Any]:
+    module = import_module(f"distinv.{_INTERFACES[kind][0]}")
+    members = vars(getattr(module, protocol))
+    return {name: model for name, model in members.items() if not name.startswith("_")}
 
 
 def _mismatch(member: Any, model: Any) -> str:
     """Return the reason why `member` cannot be used like the protocol's `model`, or ""."""
+    if member is None:
+        return "is missing"
     if isinstance(model, property):
         return "must be an attribute or a property" if inspect.ismethod(member) else ""
     _self, *arguments = inspect.signature(model).parameters
@@ -94,21 +109,50 @@ def _mismatch(member: Any, model: Any) -> str:
     if inspect.isasyncgenfunction(member):
         return "must not be an async generator"
     if inspect.iscoroutinefunction(model):
-        # A plain function is valid if it returns an awaitable, as many wrappers do.
-        return "must be async" if _returns_only_literals(member) else ""
+        return ""  # A plain function is valid if it returns an awaitable, as many wrappers do.
     return "must not be async" if inspect.iscoroutinefunction(member) else ""
 
 
-def _returns_only_literals(method: object) -> bool:
-    """Return True if a plain function certainly returns nothing but None, constants or lists."""
-    function = getattr(method, "__func__", method)
-    lazy = inspect.CO_COROUTINE | inspect.CO_GENERATOR
-    if type(function) is not FunctionType or function.__code__.co_flags & lazy:
-        return False
-    results = {
-        step.opname == "RETURN_CONST"
-        or (before.opname in ("LOAD_CONST", "BUILD_LIST") and not step.is_jump_target)
-        for before, step in pairwise(dis.get_instructions(function))
-        if step.opname.startswith("RETURN_")
-    }
-    return results == {True}
+# --- checks at the time of a call -----------------------------------------------------------------
+
+
+def _with_call_checks(kind: str, name: str, plugin: object) -> object:
+    """Return the plugin, or a proxy for it if only a call can show whether a method is wrong."""
+    replacements: dict[str, Callable[..., object]] = {}
+    _module, required, *_optional = _INTERFACES[kind]
+    for method, model in _members(kind, required).items():
+        member = getattr(plugin, method, None)
+        subject = f"the {kind} {name} is invalid: {method}"
+        if method in _OPTIONAL_METHODS and (problem := _mismatch(member, model)):
+            message = f"{subject} {problem}. This method is required {_OPTIONAL_METHODS[method]}"
+            replacements[method] = partial(_refuse, message)
+        elif inspect.iscoroutinefunction(model) and not inspect.iscoroutinefunction(member):
+            replacements[method] = partial(_await_result, subject, plugin, method)
+    return _Proxy(plugin, replacements) if replacements else plugin
+
+
+async def _await_result(subject: str, plugin: object, method: str, *arguments: object) -> object:
+    result = getattr(plugin, method)(*arguments)
+    if not inspect.isawaitable(result):
+        _refuse(f"{subject} must be async. Define it with `async def`, or return an awaitable")
+    return await result
+
+
+def _refuse(message: str, *_arguments: object) -> NoReturn:
+    error = PluginError(message)
+    report_exception(error)  # A trial would otherwise take one of distinv's errors for a fault.
+    raise error
+
+
+class _Proxy:
+    """A plugin with some methods replaced. The plugin itself is unchanged, and may be immutable."""
+
+    def __init__(self, plugin: object, replacements: dict[str, Callable[..., object]]) -> None:
+        # From Python 3.12 on, `isinstance` looks for a protocol's methods without `getattr`.
+        self.__dict__ = {name: inspect.getattr_static(plugin, name, None) for name in dir(plugin)}
+        self._parts = plugin, replacements
+
+    def __getattribute__(self, name: str) -> Any:
+        # Unlike `__getattr__`, this also forwards `__class__`, which `isinstance` reads.
+        plugin, replacements = object.__getattribute__(self, "_parts")
+        return replacements[name] if name in replacements else getattr(plugin, name)

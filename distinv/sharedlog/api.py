@@ -139,7 +139,10 @@ class SharedLog(Protocol):
         ...
 
     async def destroy(self) -> None:
-        """Remove the log with all its records and blobs. Only demos and tests call this."""
+        """Remove the log with all its records and blobs.
+
+        This method is optional, because only demos and tests call it.
+        """
         ...
 
     async def aclose(self) -> None: ...

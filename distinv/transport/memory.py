@@ -10,8 +10,8 @@ A network belongs to one event loop and is not thread-safe.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
 
 import anyio
 import anyio.lowlevel
@@ -158,9 +158,9 @@ class MemoryTransport:
             else:
                 network._carry(source, target, data)
 
-    def receive(self) -> Coroutine[Any, Any, list[Datagram]]:
+    async def receive(self) -> list[Datagram]:
         """See `Transport.receive`. Raises anyio.ClosedResourceError after `aclose`."""
-        return self._queue.receive()
+        return await self._queue.receive()
 
     def join_group(self, group: Address) -> MemoryQueue:
         """See `GroupTransport.join_group`."""

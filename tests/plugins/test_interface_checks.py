@@ -12,12 +12,13 @@ from typing import Any
 import anyio
 import pytest
 
-from distinv import Cluster, InventoryClient, PluginError, hookimpl
+from distinv import Cluster, InventoryClient, OutcomeUnknown, PluginError, hookimpl
+from distinv._util.exception_reports import DIRECTORY_VARIABLE
 from distinv.cli.doctor.diagnosis import diagnose
 from distinv.client.status import cluster_status
 from distinv.discovery.api import Discovery
 from distinv.election.api import Election
-from distinv.multicast.api import Multicast
+from distinv.multicast.api import Acknowledged, Multicast, OnlyLinks
 from distinv.plugins.checks import checked
 from distinv.plugins.manager import _HOOKS
 from distinv.plugins.observer import Observer
@@ -25,7 +26,7 @@ from distinv.sharedlog.api import SharedLog
 from distinv.storage.api import Storage
 from distinv.testing import DiscoverySuite, SharedLogSuite, TransportSuite, jumping_clock
 from distinv.testing.clock import loop_time
-from distinv.transport.api import Transport
+from distinv.transport.api import GroupTransport, ReliableTransport, Transport
 from distinv.transport.memory import MemoryNetwork
 
 pytestmark = pytest.mark.anyio
@@ -86,12 +87,12 @@ def providing(kind: str, factory: object) -> object:
 def server(directory: Path, **options: Any) -> Cluster:
     transport = MemoryNetwork().open_transport
     usual = {"transport": transport, "storage": "memory", "servers": ["127.0.0.1:4747"]}
-    return Cluster("shop", data_dir=directory / "north", expect=1, **usual | options)
+    return Cluster("shop", data_dir=directory / "north", **{"expect": 1} | usual | options)
 
 
 @pytest.mark.parametrize("kind", _HOOKS)
 async def test_each_required_member_is_checked(kind: str) -> None:
-    for name in set(members(kind)) - {"destroy"}:
+    for name in set(members(kind)) - {"destroy", "on_deadline"}:
         with pytest.raises(PluginError, match=f"^the {kind} mine .*Error: {name} is missing$"):
             await create(kind, **{name: None})
 
@@ -104,10 +105,8 @@ async def test_each_required_member_is_checked(kind: str) -> None:
         ("multicast", "on_acknowledged", lambda: (), r"\(peer, count, now\)"),
         ("observer", "on_events", nothing, "must not be async"),
         ("storage", "commit", nothing, "must not be async"),
-        ("transport", "probe", lambda address: False, "must be async"),
         ("transport", "receive", stream, "must not be an async generator"),
         ("transport", "address", Path().exists, "must be an attribute"),
-        ("discovery", "listen", lambda deliver: None, "must be async"),
     ],
 )
 async def test_invalid_member_is_named(kind: str, name: str, member: object, problem: str) -> None:
@@ -120,6 +119,9 @@ async def test_invalid_member_is_named(kind: str, name: str, member: object, pro
     [
         ("log", {"destroy": None}),
         ("election", {"deadline": lambda: None, "on_deadline": None}),
+        ("election", {"deadline": lambda: 2**62, "on_deadline": None}),
+        ("multicast", {"deadline": lambda: {}.get("due"), "on_deadline": None}),
+        ("multicast", {"deadline": lambda: None, "on_deadline": lambda: ()}),
         ("election", {"on_suspect": lambda other, names, extra=1: ()}),
         ("storage", {"close": functools.wraps(lambda injected: None)(lambda: None)}),
         ("transport", {"probe": lambda address: nothing() if address else None}),
@@ -130,6 +132,125 @@ async def test_invalid_member_is_named(kind: str, name: str, member: object, pro
 )
 async def test_unusual_plugin_that_works_is_accepted(kind: str, changes: dict[str, Any]) -> None:
     assert vars(await create(kind, **changes)).items() >= changes.items()
+
+
+@pytest.mark.parametrize("kind", ASYNC)
+async def test_plain_method_must_return_an_awaitable(kind: str) -> None:
+    async def echo(*arguments: object) -> object:
+        return arguments
+
+    for name, _ in inspect.getmembers(KINDS[kind], inspect.iscoroutinefunction):
+        valid = await create(kind, **{name: lambda *arguments: echo(*arguments)})
+        assert await getattr(valid, name)(1, 2) == (1, 2)
+        invalid = await create(kind, **{name: lambda *arguments: None})
+        with pytest.raises(PluginError, match=f"^the {kind} mine is invalid: {name} must be async"):
+            await getattr(invalid, name)()
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "member", "problem"),
+    [
+        ("election", "on_deadline", None, "is missing"),
+        ("election", "on_deadline", nothing, "must not be async"),
+        ("multicast", "on_deadline", lambda: (), "must be callable"),
+        ("log", "destroy", None, "is missing"),
+    ],
+)
+async def test_invalid_optional_method_fails_its_first_call_and_the_trial(
+    kind: str,
+    name: str,
+    member: object,
+    problem: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv(DIRECTORY_VARIABLE, str(tmp_path))
+    plugin = await create(kind, **{name: member})
+    with pytest.raises(PluginError, match=f"{name} {problem}.* is required"):
+        getattr(plugin, name)()
+    (report,) = [path async for path in anyio.Path(tmp_path).iterdir()]
+    assert f"{name} {problem}" in await report.read_text()
+
+
+async def test_proxy_keeps_the_classes_and_optional_protocols_of_its_plugin() -> None:
+    class Links(OnlyLinks):
+        on_send = on_message = on_peer_lost = on_acknowledged = deadline = fail
+
+    multicast = checked("multicast", "mine", lambda context: Links())(None)
+    assert isinstance(multicast, OnlyLinks)
+    assert isinstance(multicast, Acknowledged)
+    transport = await create("transport", join_group=fail)
+    assert isinstance(transport, GroupTransport)
+    assert not isinstance(transport, ReliableTransport)
+
+
+async def test_plugin_with_the_whole_interface_gets_no_proxy() -> None:
+    assert type(await create("election")) is SimpleNamespace
+    assert type(await create("discovery", listen=nothing, aclose=nothing)) is SimpleNamespace
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(
+    ("kind", "changes", "problem"),
+    [
+        ("election", {"deadline": lambda: 0, "on_deadline": None}, "on_deadline is missing"),
+        ("multicast", {"deadline": lambda: 0, "on_deadline": None}, "on_deadline is missing"),
+        ("discovery", {"aclose": nothing}, "listen must be async"),
+    ],
+)
+async def test_server_logs_and_survives_a_mistake_at_first_use(
+    kind: str,
+    changes: dict[str, Any],
+    problem: str,
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    plugin = SimpleNamespace(**dict.fromkeys(members(kind), lambda *arguments: ()) | changes)
+    plugins = [providing(kind, factory_of(kind, plugin))]
+    async with server(tmp_path, plugins=plugins, **{kind: "mine"}) as north:
+        await north.ready()
+        await anyio.sleep(1)
+    assert f"PluginError: the {kind} mine is invalid: {problem}" in caplog.text
+
+
+def with_plain_method(network: MemoryNetwork, method: str) -> Any:
+    async def open_transport(context: Any) -> object:
+        transport = await network.open_transport(context)
+        working = {name: getattr(transport, name) for name in members("transport")}
+        return SimpleNamespace(**working | {method: lambda *arguments: None})
+
+    return open_transport
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize("method", ["receive", "aclose"])
+async def test_server_raises_for_a_plain_transport_method(method: str, tmp_path: Path) -> None:
+    with pytest.raises(PluginError, match=f"{method} must be async"):
+        async with server(tmp_path, transport=with_plain_method(MemoryNetwork(), method)) as north:
+            await north.ready()
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_server_raises_for_a_plain_log_method(tmp_path: Path) -> None:
+    log = SimpleNamespace(**dict.fromkeys(members("log"), lambda *arguments: None))
+    log.aclose = nothing
+    with pytest.raises(PluginError, match="must be async"):
+        async with server(tmp_path, log=factory_of("log", log), expect=None) as north:
+            await north.ready()
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_client_fails_its_calls_for_a_plain_probe(tmp_path: Path) -> None:
+    network = MemoryNetwork()
+    transport = with_plain_method(network, "probe")
+    async with InventoryClient("shop", servers=["127.0.0.1:4747"], transport=transport) as client:
+        async with server(tmp_path, transport=network.open_transport) as north:
+            await north.ready()
+            await client.put_item("mug")
+        with pytest.raises(OutcomeUnknown):  # This command is in flight when the probe fails.
+            await client.put_item("mug")
+        with pytest.raises(PluginError, match="probe must be async"):
+            await client.put_item("mug")
 
 
 @pytest.mark.parametrize(("kind", "close"), [("storage", "close"), ("transport", "aclose")])

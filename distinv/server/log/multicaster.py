@@ -279,7 +279,7 @@ class Multicaster:
     def _disable_strategy(self, error: Exception, now: int) -> None:
         if self.strategy is None:
             return
-        name = type(self.strategy).__name__
+        name = self.strategy.__class__.__name__  # `type` would name a proxy of the plugin.
         self.strategy = self._ack_strategy = None
         self.failed = self.failed_in_turn = True
         text = (
