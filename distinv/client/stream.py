@@ -238,10 +238,11 @@ class CommandStream:
         limits = self._limits
         while True:
             # Choose a command. After going back, resend the unanswered ones before any new one.
-            while self._cursor < self._next and self._cursor not in window:
-                self._cursor += 1
             if self._cursor < self._next:
-                command = window[self._cursor]
+                command = window.get(self._cursor)
+                if command is None:  # This one has been answered.
+                    self._cursor += 1
+                    continue
             elif self._waiting and self._next - self._lowest < limits.session_window:
                 _, command = self._waiting.popitem(last=False)
             else:

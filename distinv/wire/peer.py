@@ -181,7 +181,9 @@ class Peer:
         chunks, self.urgent = self.urgent, []
         if self.wake_at == NEVER and len(chunks) == 1 and len(chunks[0]) <= self.path.small_bytes:
             return chunks  # The link is idle, as it is between heartbeats or short reads.
-        sender, receiver, room_bytes = self._sender, self._receiver, self.path.room_bytes
+        sender = self._sender
+        receiver = self._receiver
+        room_bytes = self.path.room_bytes
         if self.pending_hello is not None:
             chunks.insert(0, self.pending_hello.chunk)
             self.pending_hello = None
@@ -198,10 +200,16 @@ class Peer:
         chunks += stream
         self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
         if sum(map(len, chunks)) > self.path.small_bytes:
-            self.path.unproven = True
-            # Only a loss in the stream reveals a small MTU, so other chunks must not risk one.
-            return packed(chunks, room_bytes if stream else self.path.small_bytes)
+            return self._pack_large(chunks, has_stream=bool(stream))
         return [b"".join(chunks)] if chunks else ()
+
+    def _pack_large(self, chunks: list[bytes], *, has_stream: bool) -> Sequence[bytes]:
+        """Pack chunks that together exceed the datagram size that every path carries."""
+        self.path.unproven = True
+        if has_stream:
+            return packed(chunks, self.path.room_bytes)
+        # Only a loss in the stream reveals a small MTU, so other chunks must not risk one.
+        return packed(chunks, self.path.small_bytes)
 
     # --- connecting -------------------------------------------------------------------------
 

@@ -220,6 +220,16 @@ class ImportHistory:
         if outline and outline.number <= 1 and not self.run.has_keys:
             self._drop_earlier_lookalikes(outline)
         self._drop_foreign_sales(batch, command)
+        self._update_run(batch, command)
+        run = self.run
+        if run.is_certain:
+            run.last_batch = outline
+        if outline and not run.has_keys and not _is_numbered_sale(batch, command):
+            run.unproven.append(outline)
+        self._add_changes(command)
+
+    def _update_run(self, batch: BatchId, command: PastCommand) -> None:
+        """Count a batch, and record what it shows about the run as a whole."""
         run = self.run
         run.batches.add(batch.number)
         run.time_us = command.time_us
@@ -232,11 +242,6 @@ class ImportHistory:
         # An import without keys uses one only for a batch in which no note names the import.
         if command.key and batch.is_marked:
             run.has_keys = True
-        if run.is_certain:
-            run.last_batch = outline
-        if outline and not run.has_keys and not _is_numbered_sale(batch, command):
-            run.unproven.append(outline)
-        self._add_changes(command)
 
     def _add_changes(self, command: PastCommand) -> None:
         """Remember the stock, items and stocktake that a batch changed, for an undo to restore."""
@@ -420,9 +425,7 @@ class ImportHistory:
         For `restores`, see `PastCommand.effects_with_restoring`.
         """
         run = self.run
-        for line in effect.lines:
-            if resets := run.resets.get((line.sku, line.location)):
-                resets[:] = [reset for reset in resets if reset.seq != effect.reverses]
+        self._drop_reversed_resets(effect)
         if effect.reverses in run.absorbed:
             self._read_rebooking(effect)
         # A return of the goods that left in an exchange does not concern the import.
@@ -444,6 +447,11 @@ class ImportHistory:
                     level = line.sku, line.location
                     absorbed[level] += owed.get(level, 0)
             _update_done(movement, effect)
+
+    def _drop_reversed_resets(self, effect: PastEffect) -> None:
+        for line in effect.lines:
+            if resets := self.run.resets.get((line.sku, line.location)):
+                resets[:] = [reset for reset in resets if reset.seq != effect.reverses]
 
     def _read_rebooking(self, reversal: PastEffect) -> None:
         """Record that changes which the undo had only taken off the books are booked again."""

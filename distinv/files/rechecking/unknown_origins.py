@@ -90,12 +90,7 @@ def _was_passed_over_silently(column: ColumnSummary) -> bool:
 
 def _has_contradicting_words(column: ColumnSummary, kind: str) -> bool:
     """Return whether a column such as `Type` says `OUT`, `Void` or `Damaged` on booked lines."""
-    # Release 0.4 always read the status of a movement, unless a person objected.
-    if mentions(column.label, "topic_status"):
-        is_order_status = kind == "orders" and holds_line_status(column)
-        if not is_order_status:
-            return False
-    elif column.subject not in ("kind", "marker"):
+    if not _may_classify_lines(column, kind):
         return False
     # A word that also has negative lines marks entries that cancel out when all are booked.
     unsigned = [word for word in column.words if column.signs_by_value[word] - {0} == {1}]
@@ -111,6 +106,14 @@ def _has_contradicting_words(column: ColumnSummary, kind: str) -> bool:
         return not meanings.isdisjoint(("return", "refund"))
     directions = set(map(direction_of, unsigned))
     return directions >= {"in", "out"} or (kind == "adjust" and directions == {"out"})
+
+
+def _may_classify_lines(column: ColumnSummary, kind: str) -> bool:
+    """Return whether an ignored column may say what each line is, and may have been overlooked."""
+    if mentions(column.label, "topic_status"):
+        # Release 0.4 always read the status of a movement, unless a person objected.
+        return kind == "orders" and holds_line_status(column)
+    return column.subject in ("kind", "marker")
 
 
 def _is_mark_against_booking(column: ColumnSummary) -> bool:

@@ -63,11 +63,10 @@ def exact_match(path: Path, draft: Draft) -> Match:
 
 def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
     """Return the confirmed layout whose headings most resemble the draft's, if any concerns it."""
-    shares = {path: similarity(layout, draft.layout) for path, layout in layouts.items()}
-    best_share = max(shares.values(), default=0)
-    if not best_share:
+    nearest = _most_similar(layouts, draft)
+    if not nearest:
         return None
-    *rivals, path = [path for path, share in shares.items() if share == best_share]
+    *rivals, path = nearest
     saved = evolve(layouts[path], sheet=None)
     if path.name == file_name_of(saved, saved.location):
         saved = evolve(saved, location=None)  # The location came from that file's title.
@@ -87,10 +86,25 @@ def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
         return Match(path=path, layout=saved, is_exact=False, doubt=doubt)
     if draft.is_certain and not is_extended:
         return None  # The file explains itself, so it needs nothing from another layout.
-    layout = saved  # By this layout, the import asks about each changed heading that matters.
-    if not disputed_columns(saved, draft.layout) and not lost_columns(saved, draft.layout):
-        layout = saved if draft.questions else carried_over(saved, draft.layout, saved.columns)
+    layout = _adapted(saved, draft)
     return Match(path=path, layout=layout, is_exact=False, doubt=_doubt_of_origin(saved, draft))
+
+
+def _most_similar(layouts: Mapping[Path, Layout], draft: Draft) -> list[Path]:
+    """Return the paths of the layouts that tie for the greatest similarity, unless that is 0."""
+    shares = {path: similarity(layout, draft.layout) for path, layout in layouts.items()}
+    best_share = max(shares.values(), default=0)
+    if not best_share:
+        return []
+    return [path for path, share in shares.items() if share == best_share]
+
+
+def _adapted(saved: Layout, draft: Draft) -> Layout:
+    """Carry a confirmed layout over to the draft's headings, if that needs no decision."""
+    has_conflict = disputed_columns(saved, draft.layout) or lost_columns(saved, draft.layout)
+    if has_conflict or draft.questions:
+        return saved  # By this layout, the import asks about each changed heading that matters.
+    return carried_over(saved, draft.layout, saved.columns)
 
 
 def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:

@@ -138,16 +138,12 @@ class _Page:
             if row.seq == self.begun and not self._is_after(position):
                 continue
             facts = None
-            if row.kind in KINDS_WITH_FACTS and self._source is not None:
-                if not query.reference or query.reference == row.reference:
-                    facts = self._source.of(row, line)
-                elif inherited := self._source.under(query.reference, row, line):
-                    row, facts = inherited
-            elif may_override_evident(row.kind, row.reason) and self._source is not None:
-                facts = self._source.of(row, line)
             reference = row.reference
-            if facts is not None and facts.reference:
-                reference = facts.reference
+            if row.kind in KINDS_WITH_FACTS or may_override_evident(row.kind, row.reason):
+                row, facts = self._with_facts(row, line)
+                reference = (
+                    facts.reference if facts is not None and facts.reference else row.reference
+                )
             if query.reference not in (None, reference):
                 continue
             if len(self.rows) == query.limit or self._room_bytes <= 0:
@@ -161,6 +157,15 @@ class _Page:
 
     def stop_after(self, seq: int) -> None:
         self.next = (seq, 0 if self._query.newest_first else _LAST_LINE)
+
+    def _with_facts(self, row: LedgerRow, line: int) -> tuple[LedgerRow, EntryFacts | None]:
+        """Return an entry as it appears under the query's reference, and its facts, if any."""
+        if self._source is None:
+            return row, None
+        wanted = self._query.reference
+        if wanted and wanted != row.reference and row.kind in KINDS_WITH_FACTS:
+            return self._source.under(wanted, row, line) or (row, None)
+        return row, self._source.of(row, line)
 
     def _may_match(self, row: LedgerRow) -> bool:
         """Apply the filters, except to the reference of an entry that may yet inherit another."""

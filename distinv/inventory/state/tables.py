@@ -370,7 +370,7 @@ class Tables:
         """Apply shifts to levels, and return one ledger line for each.
 
         If `chained` is set, each line becomes the new head of its level's history chain. Every
-        order passes through this loop, so its steps are not separate functions.
+        order passes through this loop, so only its rare steps are separate functions.
         """
         lines: list[LedgerRow] = []
         for cell, on_hand, reserved, committed in shifts:
@@ -385,11 +385,8 @@ class Tables:
             after = cell.on_hand + on_hand
             if on_hand:
                 cell.on_hand = after
-                if not after:  # The level has run out.
-                    location.stocked -= 1
-                    self._dirty_locations[location.name] = location
-                    if item.stocked_at is not None:
-                        del item.stocked_at[location.name]
+                if not after:
+                    self._note_run_out(cell)
                 elif after == on_hand:  # The level was empty.
                     self._note_stocked(cell)
             if reserved or committed:
@@ -415,9 +412,11 @@ class Tables:
                 previous,
             )
             # From protocol 3 on, a line has two more fields, unless both would be 0.
-            if old_version != previous and self._links_versions:
+            if not self._links_versions:
+                lines.append(line)
+            elif old_version != previous:
                 lines.append((*line, waiting, old_version))
-            elif waiting and self._links_versions:
+            elif waiting:
                 lines.append((*line, waiting, 0))
             else:
                 lines.append(line)
@@ -431,6 +430,13 @@ class Tables:
             cell.item.stocked_at[location.name] = location
         if not cell.contribution:
             self._new_levels.setdefault(cell.item.sku, {})[location.name] = cell
+
+    def _note_run_out(self, cell: LevelCell) -> None:
+        location = cell.location
+        location.stocked -= 1
+        self._dirty_locations[location.name] = location
+        if cell.item.stocked_at is not None:
+            del cell.item.stocked_at[location.name]
 
     def put_waiting(self, cell: LevelCell, number: int, before: int, after: int) -> None:
         """Change the quantity for which a reservation waits. A ledger line must follow."""

@@ -90,10 +90,7 @@ def _is_of_sale(state: State, original: Effects, asked: Quantities, goes_elsewhe
     if goes_elsewhere:
         return True
     is_returned = state.about["reason"] == "returned"
-    reasons = [reason for reason in original.given_reasons if reason]
-    if state.protocol >= Since.REASONS_IN_ANY_CASE:
-        reasons = [reason.lower() for reason in reasons]
-    is_exchange = bool(original.undone) or "returned" in reasons
+    is_exchange = _is_exchange(state, original)
     if not asked:
         return is_exchange and is_returned  # A plain reversal undoes the whole command.
     if not all(_refers_to(line, sold) for line in asked):
@@ -102,6 +99,14 @@ def _is_of_sale(state: State, original: Effects, asked: Quantities, goes_elsewhe
         return True
     # If the command added more of a SKU than it shipped, the lines mean the added units.
     return all(_net_change(original, sku) <= 0 for sku, _ in asked)
+
+
+def _is_exchange(state: State, original: Effects) -> bool:
+    """Return whether a command that shipped goods also took some back."""
+    reasons = [reason for reason in original.given_reasons if reason]
+    if state.protocol >= Since.REASONS_IN_ANY_CASE:
+        reasons = [reason.lower() for reason in reasons]
+    return bool(original.undone) or "returned" in reasons
 
 
 def _net_change(effects: Effects, sku: str) -> int:

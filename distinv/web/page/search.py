@@ -67,18 +67,24 @@ async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> s
     common = [spelling for spelling in common if len(spelling) == len(typed)]
     if found := await _first_in_use(search, sku, common):
         return found
-    # Any "eBay-7" in the sample shows how to spell "ebay-501".
+    sample = await search(sku, None, None, _SAMPLE_ROWS)
+    references = [row.reference for row in sample if row.reference]
+    sampled = _spellings_like(references, typed, common)
+    return await _first_in_use(search, sku, sampled) or typed
+
+
+def _spellings_like(references: list[str], typed: str, common: list[str]) -> list[str]:
+    """Return the spellings of `typed` that stored references suggest, besides the `common` ones."""
+    # Any "eBay-7" shows how to spell "ebay-501".
     prefix = typed.rstrip(digits)
     number = typed.removeprefix(prefix)
-    sample = await search(sku, None, None, _SAMPLE_ROWS)
-    prefixes = [row.reference.rstrip(digits) for row in sample if row.reference]
-    sampled = [known + number for known in prefixes if known.casefold() == prefix.casefold()]
+    prefixes = [reference.rstrip(digits) for reference in references]
+    found = [known + number for known in prefixes if known.casefold() == prefix.casefold()]
     # A `Checkout` puts the name of its shop before the order number.
-    for row in sample:
-        if shop := re.match("checkout:[^:]+:", row.reference or ""):
-            sampled += [shop[0] + spelling for spelling in common]
-    sampled = [reference for reference in sampled if len(reference) <= LIMITS.reference_chars]
-    return await _first_in_use(search, sku, sampled) or typed
+    for reference in references:
+        if shop := re.match("checkout:[^:]+:", reference):
+            found += [shop[0] + spelling for spelling in common]
+    return [spelling for spelling in found if len(spelling) <= LIMITS.reference_chars]
 
 
 async def _first_in_use(search: Search[T], sku: str | None, references: list[str]) -> str | None:
