@@ -12,6 +12,7 @@ from typing import Any, Literal, TypeAlias
 
 from attrs import asdict, evolve, field, fields_dict, frozen
 
+from distinv._util.durable import Durability, replacement
 from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, check_text
 from distinv._util.messages import Message, text_of
 from distinv._util.pickles import load_older_pickles
@@ -195,14 +196,10 @@ class Layout:
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write a TOML file, replacing any earlier one atomically. Raises StorageError."""
-        target = os.path.realpath(path)
-        part = Path(f"{target}.{os.urandom(4).hex()}.part")
+        target = Path(os.path.realpath(path))
         try:
-            try:
+            with replacement(target, Durability.WHERE_POSSIBLE) as part:
                 part.write_text(self.to_toml(), "utf-8")
-                part.replace(target)
-            finally:
-                part.unlink(missing_ok=True)
         except OSError as error:
             text = Message("cannot write {path!r}: {cause}", path=str(path), cause=error.strerror)
             raise StorageError(text) from None

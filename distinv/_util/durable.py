@@ -1,10 +1,13 @@
-"""The sync that every promise of durability relies on."""
+"""The syncs and the replacement of files that every promise of durability relies on."""
 
 from __future__ import annotations
 
 import errno
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from enum import Enum, auto
 from pathlib import Path
 
 from distinv._util import platforms
@@ -14,6 +17,59 @@ if sys.platform != "win32":
 
 _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
 """The errors with which file systems such as SMB, WebDAV and FUSE reject `F_FULLFSYNC`."""
+
+
+class Durability(Enum):
+    """The state of a replaced file after a power failure."""
+
+    FULL = auto()
+    """The file has its new content."""
+    WHERE_POSSIBLE = auto()
+    """The old file may return if the directory cannot be synced, as on some network drives."""
+    NONE = auto()
+    """The file may have any content. This suits files that do not outlive their process."""
+
+
+def replace_file(
+    new: Path, path: Path, durability: Durability = Durability.FULL, *, is_synced: bool = False
+) -> None:
+    """Rename `new` to `path`, so that readers see the old file or the whole new one.
+
+    Pass `is_synced` if the content of `new` is already durable. Raises OSError.
+    """
+    if durability is Durability.NONE:
+        platforms.replace(new, path)
+        return
+    if not is_synced:
+        sync_path(new)
+    platforms.replace(new, path)
+    try:
+        sync_path(path.parent)
+        if new.parent != path.parent:
+            sync_path(new.parent)
+    except OSError:
+        if durability is Durability.FULL:
+            raise
+
+
+@contextmanager
+def replacement(
+    path: Path, durability: Durability = Durability.FULL, *, name: str = ""
+) -> Iterator[Path]:
+    """Yield a free path next to `path`, and pass it to `replace_file` unless the block raises.
+
+    By default, its name is unique, so that concurrent writers cannot mix their data. A sole writer
+    can give a `name`, so that crashes leave at most one such file. Raises OSError.
+    """
+    new = path.parent / (name or f".distinv-{os.urandom(8).hex()}.part")
+    new.unlink(missing_ok=True)
+    try:
+        yield new
+        replace_file(new, path, durability)
+    except BaseException:
+        with suppress(OSError):
+            new.unlink()
+        raise
 
 
 def sync_descriptor(descriptor: int, *, data_only: bool = False) -> None:

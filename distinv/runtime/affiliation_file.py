@@ -9,10 +9,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from distinv._util import platforms
+from distinv._util.durable import replacement
 from distinv.entry import NodeId
 from distinv.errors import StorageError
-from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.runtime.archive import reset_reasons
 from distinv.runtime.maintenance.ownership import give
 from distinv.server.peers.affiliation import Affiliation
@@ -28,13 +27,10 @@ def save_affiliation(data_dir: Path, affiliation: Affiliation) -> None:
     lines = [f"cluster {affiliation.cluster_id:016x}\n"]
     lines += [f"server {node:016x}\n" for node in affiliation.ids]
     path = data_dir / AFFILIATION_FILE
-    new = data_dir / f"{AFFILIATION_FILE}.new"
     try:
-        new.write_text("".join(lines), "ascii")
-        sync_file(new)
-        give(new, like=data_dir)
-        platforms.replace(new, path)
-        sync_directory(data_dir)
+        with replacement(path, name=f"{AFFILIATION_FILE}.new") as new:
+            new.write_text("".join(lines), "ascii")
+            give(new, like=data_dir)
     except OSError as error:
         raise disk_failure(path, error) from error
 

@@ -16,10 +16,8 @@ from pathlib import Path
 
 from attrs import define
 
-from distinv._util import platforms
-from distinv._util.durable import sync_descriptor
+from distinv._util.durable import replacement
 from distinv.errors import StorageError
-from distinv.inventory.database.file import sync_directory
 from distinv.storage.failures import disk_failure
 from distinv.wire.keyring import Keyring
 from distinv.wire.seal import KeySeal
@@ -40,18 +38,19 @@ class _KeyringFile:
         new = [KeySeal(key).key_print for key in keys]
         dropped = [each for each in dict.fromkeys([*self.dropped, *gone]) if each not in new]
         lines = [key.hex() for key in keys] + [f"dropped {each.hex()}" for each in dropped]
-        beside = self.path.with_name(f"{KEYRING_FILE}.new")
         try:
-            beside.unlink(missing_ok=True)
-            with open(os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-                file.write("".join([f"{line}\n" for line in lines]))
-                file.flush()
-                sync_descriptor(file.fileno())
-            platforms.replace(beside, self.path)
-            sync_directory(self.path.parent)
+            with (
+                replacement(self.path, name=f"{KEYRING_FILE}.new") as new_file,
+                open(new_file, "x", encoding="ascii", opener=_open_private) as file,
+            ):
+                file.writelines(f"{line}\n" for line in lines)
         except OSError as error:
             raise disk_failure(self.path, error) from error
         self.keys, self.dropped = [*keys], dropped
+
+
+def _open_private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)
 
 
 def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Keyring:

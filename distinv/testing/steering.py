@@ -24,7 +24,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from distinv._util import platforms
+from distinv._util.durable import Durability, replacement
 from distinv._util.hosts import format_address
 from distinv.config import FaultSettings
 from distinv.transport.api import Address
@@ -109,9 +109,8 @@ class FaultControl:
         text = json.dumps(settings)
         parse_steering(text, FaultSettings())
         # Replace the file atomically, so that the transport never reads a partial write.
-        fresh = self.path.with_name(f"{self.path.name}.new")
-        fresh.write_text(text, "utf-8")
-        platforms.replace(fresh, self.path)
+        with replacement(self.path, Durability.NONE) as new:
+            new.write_text(text, "utf-8")
         self._settings = settings
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
 from pathlib import Path
 from typing import Any
@@ -51,6 +52,8 @@ def test_replacing_tries_to_sync_the_directory(old: Path, monkeypatch: pytest.Mo
     synced = []
 
     def unsupported(descriptor: int) -> None:
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
+            return
         synced.append((os.fstat(descriptor).st_ino, old.read_text()))
         raise OSError
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import sqlite3
+import stat
 from hashlib import blake2b
 from itertools import combinations
 from pathlib import Path
@@ -15,11 +16,11 @@ import msgspec
 import pytest
 from inventory_kit import BALLOT, VOTERS, Log, outcome
 
+from distinv._util import durable
 from distinv.api import calls
 from distinv.entry import NO_BALLOT, NO_HASH, Position, SnapshotHead, VoterSet
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database import file
 from distinv.inventory.database import snapshot as inventory_snapshot
 from distinv.inventory.database.snapshot import Snapshot, install_snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import Accepted
@@ -458,7 +459,7 @@ class Disk:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.steps: list[tuple[str, ...]] = []
-        replace, unlink, sync = os.replace, Path.unlink, file.sync_directory
+        replace, unlink, sync = os.replace, Path.unlink, durable.sync_descriptor
 
         def record_replace(source: Path, target: str | Path) -> None:
             replace(source, target)
@@ -468,13 +469,14 @@ class Disk:
             unlink(path, missing_ok=missing_ok)
             self.steps.append(("unlink", path.name))
 
-        def record_sync(path: Path) -> None:
-            sync(path)
-            self.steps.append(("sync",))
+        def record_sync(descriptor: int) -> None:
+            sync(descriptor)
+            if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+                self.steps.append(("sync",))
 
         monkeypatch.setattr(os, "replace", record_replace)
         monkeypatch.setattr(Path, "unlink", record_unlink)
-        monkeypatch.setattr(file, "sync_directory", record_sync)
+        monkeypatch.setattr(durable, "sync_descriptor", record_sync)
 
     def crashes(self) -> list[list[tuple[str, ...]]]:
         """Return every subset of the steps that could survive a crash."""

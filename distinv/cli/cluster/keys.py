@@ -6,8 +6,11 @@ import argparse
 import os
 import stat
 import sys
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from distinv._util.durable import sync_descriptor, sync_path
 from distinv.cli.cluster.status import describe_key
 from distinv.cli.connection import with_client
 from distinv.cli.options import Commands, add_client, add_json
@@ -102,6 +105,10 @@ def write_secret(path: str, text: str) -> None:
         raise ConfigError(f"cannot write {path}: {error.strerror}") from None
     with os.fdopen(descriptor, "w") as file:
         file.write(text)
+        file.flush()
+        sync_descriptor(descriptor)
+    with suppress(OSError):  # Write-only directories and some network drives cannot be synced.
+        sync_path(Path(path).parent)
 
 
 def _run_change(options: argparse.Namespace) -> int:

@@ -6,13 +6,11 @@ import csv
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
-from secrets import token_hex
 from typing import Any
 
-from distinv._util import platforms
-from distinv._util.durable import sync_descriptor, sync_path
+from distinv._util.durable import Durability, replacement
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
@@ -89,23 +87,8 @@ def replacing(path: Path) -> Iterator[Path]:
     if path.exists() and not path.is_file():
         # Renaming would replace a device or pipe.
         raise OSError(0, Message("it is not a regular file"))
-    # The name is unique, so that concurrent writers cannot mix their rows in one file.
-    part = path.with_name(f".distinv-{token_hex(8)}.part")
-    try:
+    with replacement(path, Durability.WHERE_POSSIBLE) as part:
         yield part
-        with part.open("r+b") as written:
-            sync_descriptor(written.fileno())
-        platforms.replace(part, path)
-    finally:
-        part.unlink(missing_ok=True)
-    _sync_rename(path.parent)
-
-
-def _sync_rename(directory: Path) -> None:
-    """Keep a power failure from bringing back the old file, where the system allows that."""
-    # Write-only directories and some network drives cannot be synced, but the file is complete.
-    with suppress(OSError):
-        sync_path(directory)
 
 
 def write_rows(

@@ -19,7 +19,7 @@ from threading import Lock
 from typing import NamedTuple, NoReturn
 
 from distinv._util import platforms
-from distinv._util.durable import sync_descriptor, sync_path
+from distinv._util.durable import replace_file, sync_descriptor, sync_path
 from distinv._util.paths import real_path
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
@@ -384,11 +384,7 @@ def replace_store(new: Path, path: str) -> None:
     completes the work with `finish_install`. The old write-ahead log is never left next to the new
     file.
     """
-    target = Path(path + _INSTALL)
-    platforms.replace(new, target)
-    sync_directory(target.parent)
-    if new.parent != target.parent:
-        sync_directory(new.parent)
+    replace_file(new, Path(path + _INSTALL), is_synced=True)
     finish_install(path)
 
 
@@ -412,8 +408,7 @@ def finish_install(path: str) -> None:
     for suffix in _SIDECAR_SUFFIXES:
         Path(path + suffix).unlink(missing_ok=True)
     sync_directory(new.parent)
-    platforms.replace(new, Path(path))
-    sync_directory(new.parent)
+    replace_file(new, Path(path), is_synced=True)
 
 
 def sync_file(path: Path) -> None:

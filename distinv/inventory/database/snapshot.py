@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Protocol
 
 from distinv._util import platforms
+from distinv._util.durable import Durability, replacement
 from distinv._util.paths import real_path
 from distinv._util.permissions import PRIVATE, restrict_like
 from distinv._util.platforms import positional_io
@@ -133,17 +134,12 @@ def write_snapshot(store: str, path: Path) -> SnapshotFile:
     backup API would otherwise restart after every commit. Commits continue in the meantime, but the
     write-ahead log grows because it cannot be reset.
     """
-    part = path.with_name(path.name + ".part")
     try:
-        try:
+        with replacement(path, Durability.NONE, name=f"{path.name}.part") as part:
             _copy(store, part, PRIVATE)
             with closing(open_reader(str(part), immutable=True)) as database:
                 state = read_state(database)
             head = _head(state, *_measure(part))
-            platforms.replace(part, path)
-        except BaseException:
-            part.unlink(missing_ok=True)
-            raise
     except (OSError, *SQLITE_ERRORS) as error:
         raise storage_error(f"the snapshot {path} cannot be written", error) from error
     return SnapshotFile(path, head)
