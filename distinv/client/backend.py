@@ -6,7 +6,7 @@ It also enforces the invariant on idempotency keys that is described in `attempt
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
@@ -19,6 +19,7 @@ import anyio.to_thread
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Future, require_running_clock
 from distinv._util.own_thread import run_in_own_thread
+from distinv._util.thread_work import ThreadWork
 from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
@@ -316,12 +317,13 @@ class ClientBackend(Backend):
                 await anyio.sleep(RETRY_AFTER)  # Avoid a busy loop if the query fails immediately.
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
-        if uses_gevent():
+        with closing(ThreadWork(work)) as guarded:  # The caller may close the files that work uses.
+            if not uses_gevent():
+                return await anyio.to_thread.run_sync(guarded)
             # anyio shares its workers among threads, but gevent's queues work within one thread.
             await anyio.lowlevel.checkpoint()
-            with anyio.CancelScope(shield=True):  # The caller may close the files that work uses.
-                return await run_in_own_thread(work, "distinv worker")
-        return await anyio.to_thread.run_sync(work)
+            with anyio.CancelScope(shield=True):
+                return await run_in_own_thread(guarded, "distinv worker")
 
     def check_cancelled(self) -> None:
         with suppress(RuntimeError):  # Under gevent, the thread is not one of anyio's workers.

@@ -162,7 +162,7 @@ class Rechecks:
                     await self._settle(store)
             if stores:
                 with suppress(OSError):
-                    await self._workers.run(delete_surplus, abandon=True)
+                    await self._workers.run(delete_surplus)
             await self._host.sleep(self._timing.snapshot_rest_us)
 
     async def _read(self, store: UncomparedStore) -> None:

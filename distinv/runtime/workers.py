@@ -54,7 +54,11 @@ class Workers:
         self._slice_ended_at = 0
 
     async def run(self, work: Callable[[], T], *, abandon: bool = False) -> T:
-        """Run blocking work. With `abandon`, a cancellation does not wait for it to finish."""
+        """Run blocking work. With `abandon`, a cancellation does not wait for it to finish.
+
+        Abandoned work outlives the lock of the data directory. It must use its own connections and
+        descriptors, and must not move or delete the server's data.
+        """
         if self._inline:
             return work()
         return await anyio.to_thread.run_sync(work, abandon_on_cancel=abandon)
@@ -83,7 +87,7 @@ class Workers:
             self._slice_ended_at = monotonic_us()
             return has_more
 
-    async def run_as_job(self, work: Callable[[], T], *, abandon: bool = True) -> T:
+    async def run_as_job(self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """Run blocking work during which the data directory must stay as it is."""
         self.jobs += 1
         try:
