@@ -167,6 +167,11 @@ if sys.platform != "win32":
         kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
         fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
 
+    def unlock_copies(descriptor: int) -> None:
+        """Release the lock of a descriptor that is about to be closed, also in forked children."""
+        with suppress(OSError):
+            fcntl.flock(descriptor, fcntl.LOCK_UN)
+
     def user_id() -> int:
         """Return the `st_uid` of the files that this process creates."""
         return os.geteuid()
@@ -279,6 +284,9 @@ else:
         if code == _ERROR_LOCK_VIOLATION:
             raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
         raise ctypes.WinError(code)
+
+    def unlock_copies(descriptor: int) -> None:
+        """Windows cannot fork."""
 
     def user_id() -> int:
         return 0

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from distinv._util import platforms
+from distinv._util.descriptors import Descriptor
 from distinv._util.field_types import HASH_BYTES
 from distinv._util.platforms import positional_io
 from distinv.storage.failures import disk_failure
@@ -48,8 +49,7 @@ class AppliedFile:
         self._path = data_dir / APPLIED_FILE
         self._index = -1
         try:
-            descriptor = platforms.open_file(self._path, os.O_WRONLY | os.O_CREAT, 0o644)
-            self._file = open(descriptor, "wb", buffering=0)  # noqa: SIM115
+            self._file = Descriptor(self._path, os.O_WRONLY | os.O_CREAT, 0o644)
         except OSError as error:
             raise disk_failure(self._path, error) from error
         try:
@@ -58,7 +58,7 @@ class AppliedFile:
             self.close()
             raise
         with suppress(OSError):  # Without the lock, readers are merely more cautious.
-            platforms.lock_file(self._file.fileno(), shared=True)
+            self._file.lock(shared=True)
 
     @property
     def index(self) -> int:
@@ -73,7 +73,7 @@ class AppliedFile:
         """
         if index > self._index:
             try:
-                positional_io.pwrite(self._file.fileno(), _encode(index, entry_hash), 0)
+                positional_io.pwrite(self._file.number, _encode(index, entry_hash), 0)
             except OSError as error:
                 raise disk_failure(self._path, error) from error
             self._index = index

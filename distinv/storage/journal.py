@@ -17,7 +17,6 @@ sector, so a reused file would have to be zero-filled just like a new one.
 
 from __future__ import annotations
 
-import os
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -26,6 +25,7 @@ from pathlib import Path
 
 from attrs import define, field
 
+from distinv._util.descriptors import Descriptor
 from distinv.config import Limits
 from distinv.entry import NO_HASH, Entry, NodeId, Position
 from distinv.errors import StorageError
@@ -90,7 +90,7 @@ class Journal:
     _state: JournalState = field(init=False, factory=JournalState)
     _failure: str = field(init=False, default="recover() has not been called yet")
     """The error message for all further calls, or empty while the journal is usable."""
-    _lock: int | None = field(init=False, default=None)
+    _lock: Descriptor | None = field(init=False, default=None)
     _helpers: ThreadPoolExecutor | None = field(init=False, default=None)
     """Two background threads for slow work: creating new segments and deleting old ones."""
     _segment: Segment | None = field(init=False, default=None)
@@ -188,7 +188,7 @@ class Journal:
         if self._segment is not None:
             self.files.close(self._segment.descriptor)
         if self._lock is not None:
-            os.close(self._lock)
+            self._lock.close()
         self._helpers = self._spare = self._dropping = self._segment = self._lock = None
 
     # --- reading ------------------------------------------------------------------------------
@@ -270,7 +270,7 @@ class Journal:
         """Raise StorageError if the lock file was removed or replaced, which defeats the lock."""
         assert self._lock is not None, "a usable journal must hold the directory lock"
         path = self.data_dir / LOCK_FILE
-        if self.files.identity(str(path)) != self.files.identity(self._lock):
+        if self.files.identity(str(path)) != self.files.identity(self._lock.number):
             raise file_moved(path)
 
     def _commit(self, records: Sequence[Record]) -> None:

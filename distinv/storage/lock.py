@@ -7,41 +7,37 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from distinv._util import platforms
-from distinv._util.platforms import positional_io
+from distinv._util.descriptors import Descriptor
 from distinv.errors import StorageError
 
 LOCK_FILE = "lock"
 
 
-def lock_directory(directory: Path) -> int:
+def lock_directory(directory: Path) -> Descriptor:
     """Lock `directory` until the returned descriptor is closed or this process exits.
 
     Raises StorageError if another process holds the lock or the file system does not support locks,
     and OSError for other failures.
     """
     path = directory / LOCK_FILE
-    descriptor = platforms.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
+    descriptor = Descriptor(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         _lock(directory, descriptor, shared=False)
-        os.ftruncate(descriptor, 0)
-        positional_io.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
+        descriptor.record_holder()
     except BaseException:
-        os.close(descriptor)
+        descriptor.close()
         raise
     return descriptor
 
 
-def _lock(directory: Path, descriptor: int, *, shared: bool) -> None:
+def _lock(directory: Path, descriptor: Descriptor, *, shared: bool) -> None:
     """Take the lock without blocking, or raise StorageError."""
     try:
-        platforms.lock_file(descriptor, shared=shared)
+        descriptor.lock(shared=shared)
     except BlockingIOError as error:
-        content = positional_io.pread(descriptor, 32, 0)
-        holder = content.decode("ascii", "replace").strip() or "unknown"
         raise StorageError(
-            f"{directory} is in use by a running server (pid {holder}). Stop it first, or give "
-            "this server its own data directory."
+            f"{directory} is in use by a running server ({descriptor.describe_holder()}). Stop it "
+            "first, or give this server its own data directory."
         ) from error
     except OSError as error:
         raise StorageError(
@@ -57,14 +53,14 @@ def locked(directory: Path) -> Iterator[None]:
     try:
         yield
     finally:
-        os.close(descriptor)
+        descriptor.close()
 
 
 @contextmanager
 def locked_for_reading(directory: Path) -> Iterator[None]:
     """Hold a shared lock for reading. Writes nothing, so it works on a read-only disk."""
     try:
-        descriptor = platforms.open_file(directory / LOCK_FILE, os.O_RDONLY)
+        descriptor = Descriptor(directory / LOCK_FILE, os.O_RDONLY)
     except FileNotFoundError:  # No server has ever run here.
         yield
         return
@@ -72,4 +68,4 @@ def locked_for_reading(directory: Path) -> Iterator[None]:
         _lock(directory, descriptor, shared=True)
         yield
     finally:
-        os.close(descriptor)
+        descriptor.close()

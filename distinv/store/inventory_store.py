@@ -5,10 +5,12 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from threading import Condition, RLock
+from traceback import clear_frames
 from types import TracebackType
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self, TypeVar, TypeVarTuple
 
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
@@ -31,6 +33,7 @@ from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Digest, Receipt
 from distinv.store.clock import StoreClock, system_clock_us
+from distinv.store.local_machine import LocalMachine
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
@@ -44,6 +47,7 @@ from distinv.wire.shared_limits import changed, given_limits, ineffective_limits
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 _SESSION_ATTEMPTS = 100
 _BEGUN_PER_BUFFERED = 20
@@ -64,6 +68,9 @@ class InventoryStore(BlockingInventory):
 
     The store is thread-safe, and runs one call at a time. Only the process that opened the file can
     use it, which excludes forked children. After a `StorageError`, open the file again.
+
+    The store keeps working after an interruption such as Ctrl-C, and the interrupted command has
+    taken effect either completely or not at all. A store that is dropped releases its file.
 
     Args:
         path: The SQLite file, which is created if necessary. By default, the inventory is kept in
@@ -88,8 +95,14 @@ class InventoryStore(BlockingInventory):
         clock: Callable[[], int] = system_clock_us,
         limits: Limits | None = None,
     ) -> None:
-        self._backend = StoreBackend(os.fspath(path), name, clock, limits)
-        self.machine: StateMachine = self._backend.machine
+        try:
+            self._backend = StoreBackend(os.fspath(path), name, clock, limits)
+            self.machine: StateMachine = self._backend.machine
+        except BaseException as error:
+            # A notebook keeps the traceback, which must not keep a half-open store and its lock.
+            vars(self).pop("_backend", None)
+            clear_frames(error.__traceback__)
+            raise
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.machine.path!r} seq={self.seq}>"
@@ -130,7 +143,7 @@ class InventoryStore(BlockingInventory):
     @property
     def seq(self) -> int:
         """Seq of the most recent command."""
-        return self.machine.seq
+        return self._backend.last_seq()
 
     def state_digest(self) -> str:
         """Return the digest of the entire state, which servers use to compare their stores.
@@ -139,17 +152,6 @@ class InventoryStore(BlockingInventory):
         idempotency keys.
         """
         return self._backend.state_digest()
-
-
-class _LocalMachine(StateMachine):
-    """A state machine that commits every command, so that a copy of its store is complete."""
-
-    def check_in_place(self) -> None:
-        with self._connection.guard():
-            self._connection.check_in_place()
-
-    def copy_to(self, path: Path) -> None:
-        self._connection.copy_to(path)
 
 
 class _Begun(NamedTuple):
@@ -167,7 +169,7 @@ class StoreBackend(Backend):
         self, path: str, name: str, clock: Callable[[], int], limits: Limits | None
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
-        self.machine = _LocalMachine(path, limits, durable=True)
+        self.machine = LocalMachine(path, limits, durable=True)
         given, stored = given_limits(limits or LIMITS), self.machine.cluster_settings.limits
         if problem := ineffective_limits(given):
             logging.getLogger("distinv").warning(problem)
@@ -188,13 +190,75 @@ class StoreBackend(Backend):
         self._committed_index = self.machine.position.index
         self._begun_in_a_row = 0
         """Number of calls of `begin` since the last other command or query."""
+        self._begun_index = 0
+        """Index of the last entry from `begin`, which must survive other calls' interruptions."""
+        self._is_running = False
+        """Whether the holder of `_lock` is within `_run`."""
+        self._is_unfinished = False
+        """Whether the last call has not finished, so a change may be half applied."""
 
     def close(self) -> None:
         if self._is_forked_child:
             self.machine.abandon()
             return
         with self._copying, self._lock:
-            self.machine.close()
+            try:
+                # A signal handler can close the store in the middle of a command.
+                if not self._is_unfinished:
+                    self._run(self.machine.close)
+            finally:
+                self.machine.abandon()
+
+    def _run(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        """Call a function that uses the machine. If it is interrupted, the next call rolls back.
+
+        A context manager would not do, because its own methods can be interrupted.
+        """
+        with self._checked_lock():
+            if self._is_running:
+                raise StorageError(
+                    f"the store {self.machine.path} cannot be used within one of its own calls; "
+                    "in a signal handler, set a flag or raise an exception instead"
+                )
+            try:
+                self._is_running = True
+                result = self._run_on_sound_state(work, *arguments)
+                self._is_running = False
+            except BaseException as error:
+                self._is_running = False
+                clear_frames(error.__traceback__)  # An unfinished scan would keep the file open.
+                raise
+            return result
+
+    def _run_on_sound_state(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        try:
+            if self._is_unfinished:
+                self.machine.roll_back(self._begun_index)
+                self._session = None  # The entry that opened it may be gone.
+            self._is_unfinished = True
+            result = work(*arguments)
+        except DistinvError:
+            if self.machine.is_usable:
+                self._is_unfinished = False
+            else:
+                self._release_failed_file()
+            raise
+        self._is_unfinished = False
+        return result
+
+    def _release_failed_file(self) -> None:
+        """Let the application open the file again, unless a backup is still reading it."""
+        if self._copying.acquire(blocking=False):
+            try:
+                self.machine.abandon()
+            finally:
+                self._copying.release()
+
+    def last_seq(self) -> int:
+        if self._is_unfinished and not self._is_running:
+            with suppress(StorageError):  # A closed store has a seq too.
+                return self._run(lambda: self.machine.seq)
+        return self.machine.seq
 
     def _checked_lock(self) -> RLock:
         """Return the lock that guards the store, or raise StorageError in a forked child.
@@ -214,27 +278,31 @@ class StoreBackend(Backend):
         return os.getpid() != self._process and self.machine.path != MEMORY
 
     async def send(self, call: Call[T], timeout: Timeout) -> T:
-        command = call.encode()
-        with self._checked_lock():
-            self._begun_in_a_row = 0
-            outcome, key = self._execute(command)
-            self._commit()
+        outcome, key = self._run(self._send, call.encode())
         return call.value(outcome, key)
+
+    def _send(self, command: bytes) -> tuple[bytes, str]:
+        self._begun_in_a_row = 0
+        outcome, key = self._execute(command)
+        self._commit()
+        return outcome, key
 
     async def begin(self, call: Call[Any], timeout: Timeout) -> _Begun:
         """Apply a command, but delay its commit, which costs more than an ordinary sale."""
-        command = call.encode()
-        with self._checked_lock():
-            outcome, key = self._execute(command)
-            index = self.machine.position.index
-            try:
-                result = call.value(outcome, key)
-            except DistinvError as error:
-                self._commit()  # The caller may want to stop at a rejection.
-                return _Begun(index, error=error)
-            self._begun_in_a_row += 1
-            if self._is_buffer_full():
-                self._commit()
+        return self._run(self._begin, call, call.encode())
+
+    def _begin(self, call: Call[Any], command: bytes) -> _Begun:
+        outcome, key = self._execute(command)
+        index = self.machine.position.index
+        try:
+            result = call.value(outcome, key)
+        except DistinvError as error:
+            self._commit()  # The caller may want to stop at a rejection.
+            return _Begun(index, error=error)
+        self._begun_in_a_row += 1
+        if self._is_buffer_full():
+            self._commit()
+        self._begun_index = index
         return _Begun(index, result)
 
     def is_buffered(self, begun: _Begun) -> bool:
@@ -242,8 +310,7 @@ class StoreBackend(Backend):
 
     async def end(self, begun: _Begun) -> Any:
         if self.is_buffered(begun):
-            with self._checked_lock():
-                self._commit()
+            self._run(self._commit)
         if begun.error is not None:
             raise begun.error
         return begun.result
@@ -272,32 +339,33 @@ class StoreBackend(Backend):
         read = prepared.options.get("read", "linearizable")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
-        with self._checked_lock():
-            self._tick()
-            answer = self.machine.query(prepared.encode())
-        return prepared.value(answer)
+        return prepared.value(self._run(self._answer, prepared.encode()))
+
+    def _answer(self, query: bytes) -> bytes:
+        self._tick()
+        return self.machine.query(query)
 
     async def next_history(self, watch: Watch) -> History:
         prepared = watch.query()
+        query = prepared.encode()
         with self._checked_lock():
-            self._tick()
-            if watch.answered and self.machine.has_nothing_new(prepared.encode()):
-                self._changed.wait(self._wait_s())
-                self._tick()
-            return prepared.value(self.machine.query(prepared.encode()))
+            self._run(self._tick)
+            if watch.answered and self._run(self.machine.has_nothing_new, query):
+                self._changed.wait(self._run(self._wait_s))
+            return prepared.value(self._run(self._answer, query))
 
     def state_digest(self) -> str:
         with self._checked_lock():
-            self._commit()
-            return self.machine.state_digest()
+            self._run(self._commit)
+            return self._run(self.machine.state_digest)
 
     def backup(self, path: Path) -> Digest:
         return write_backup(Path(self.machine.path), self._copy_to, path)
 
     def _copy_to(self, path: Path) -> None:
         with self._checked_lock():
-            self._commit()
-            self.machine.check_in_place()
+            self._run(self._commit)
+            self._run(self.machine.check_in_place)
             if self.machine.path == MEMORY:
                 self.machine.copy_to(path)
                 return
@@ -307,12 +375,12 @@ class StoreBackend(Backend):
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         prepared = query_builders.resolve(key)
         with self._checked_lock():
-            self._commit()
-            found = prepared.value(self.machine.query(prepared.encode()))
+            self._run(self._commit)
+            found = prepared.value(self._run(self.machine.query, prepared.encode()))
             if found.status is KeyStatus.UNDECIDED:
-                self._append(CloseSession(found.session))
-                self._commit()
-                found = prepared.value(self.machine.query(prepared.encode()))
+                self._run(self._append, CloseSession(found.session))
+                self._run(self._commit)
+                found = prepared.value(self._run(self.machine.query, prepared.encode()))
         found = await resolve_parts(self, found, self.query)
         return found.conclude()
 

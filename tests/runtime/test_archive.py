@@ -165,7 +165,7 @@ def test_directory_in_use_is_not_archived(tmp_path: Path) -> None:
         with pytest.raises(StorageError, match="in use by a running server"):
             finish(data_dir)
     finally:
-        os.close(lock)
+        lock.close()
 
 
 def test_disk_error_during_archiving_raises_storage_error(

@@ -16,7 +16,7 @@ from distinv.store.inventory_store import InventoryStore
 
 
 def lock_directory_and_close(directory: Path) -> None:
-    os.close(lock_directory(directory))
+    lock_directory(directory).close()
 
 
 def _open_store(directory: Path) -> None:
@@ -47,4 +47,4 @@ def test_shared_lock_fails_while_a_server_holds_the_directory(tmp_path: Path) ->
         locked_for_reading(tmp_path),
     ):
         pass
-    os.close(held)
+    held.close()

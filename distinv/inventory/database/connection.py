@@ -10,6 +10,7 @@ from pathlib import Path
 
 from distinv.entry import Position
 from distinv.errors import DistinvError, StorageError
+from distinv.inventory.database import inherited
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.copying import copy_in_use
 from distinv.inventory.database.damage import (
@@ -30,6 +31,8 @@ _WAL_BYTES_WITH_READERS = WAL_PAGES_MAX * _WAL_FRAME_BYTES
 class StoreConnection:
     """An open store. After a failure, `guard` raises the same error until the store is reopened."""
 
+    file: StoreFile | None = None
+
     def __init__(self, path: str, *, durable: bool) -> None:
         """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
         self._path = path
@@ -37,6 +40,8 @@ class StoreConnection:
         """Error raised by every call once the store has failed or been closed."""
         self._interruption: BaseException | None = None
         """The exception that was raised in the progress handler."""
+        self._interruption_error: DistinvError | None = None
+        """The `fatal_error`, if its cause was an exception that is no fault of the store."""
         self.is_checkpointing = False
         self._changes_checkpointed = 0
         self.file = None if path == MEMORY else StoreFile(path)
@@ -44,13 +49,17 @@ class StoreConnection:
         try:
             self.database = open_database(path, durable=durable)
             if self.file is not None:
-                self.file.watch()
+                self.file.watch(self.database)
                 self._opened_version = self._data_version()
                 # A program that never closes its store must still leave a complete file.
                 weakref.finalize(self, self.file.release_guard)
         except BaseException:
             self.close()
             raise
+
+    def __del__(self) -> None:
+        if self.file is not None:
+            self.close()
 
     def commit(self) -> None:
         """Commit the open transaction. Raises StorageError if the files are not in their place."""
@@ -89,12 +98,13 @@ class StoreConnection:
 
     def close(self) -> None:
         """Close without committing. Calling this again has no effect."""
+        self._interruption_error = None
         self.fatal_error = self.fatal_error or StorageError(f"the store {self._path} is closed")
         if self.file is not None:
             self.file.prepare_to_close()
         database = getattr(self, "database", None)
         if database is not None:
-            database.close()
+            inherited.close_own(database)
         if self.file is not None:
             self.file.close()
 
@@ -186,8 +196,8 @@ class StoreConnection:
     def copy_to(self, path: Path) -> None:
         """Copy the committed state to a new file. Raises StorageError or OSError.
 
-        A file is read through a second connection, so other threads can keep using the store. A
-        store in memory must not be used meanwhile.
+        A file is read through a second connection, so other threads can keep using the store, but
+        must not close it. A store in memory must not be used meanwhile.
         """
         self.check_usable()
         if self.file is None:
@@ -197,9 +207,8 @@ class StoreConnection:
             except sqlite3.Error as error:
                 raise StorageError(f"the copy {path} cannot be written: {error}") from error
             return
-        with self.file.in_use():
-            copy_in_use(Path(self.file.path), path)
-            self.file.check_in_place()  # The second connection found the files by their names.
+        copy_in_use(Path(self.file.path), path)
+        self.file.check_in_place()  # The second connection found the files by their names.
 
     # --- failures -----------------------------------------------------------------------------
 
@@ -222,11 +231,18 @@ class StoreConnection:
             # Clear the traceback, which would otherwise grow with each call.
             raise self.fatal_error.with_traceback(None)
 
+    def forget_interruption(self) -> None:
+        """Become usable after an exception such as Ctrl-C. The caller must rebuild its state."""
+        if self.fatal_error is self._interruption_error:
+            self.fatal_error = None
+
     def fail(self, error: BaseException) -> None:
         """Record a fatal error. A SQLite error is raised again as StorageError.
 
         If the progress handler has caused that error, its own exception is raised instead.
         """
+        if isinstance(error, GeneratorExit):
+            return  # A guard whose `with` was interrupted is being collected, possibly much later.
         if self._interruption is not None and is_interruption(error):
             self.fail(self._interruption)
             raise self._interruption from None
@@ -236,8 +252,10 @@ class StoreConnection:
             failure: DistinvError = storage_error(f"the store {self._path} failed", error)
             self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.
             raise failure from error
+        if self.fatal_error is not None:
+            return
         if isinstance(error, DistinvError):
-            failure = error
-        else:
-            failure = StorageError(f"the store {self._path} failed earlier: {error!r}")
-        self.fatal_error = self.fatal_error or failure
+            self.fatal_error = error
+            return
+        self._interruption_error = StorageError(f"the store {self._path} failed earlier: {error!r}")
+        self.fatal_error = self._interruption_error

@@ -8,21 +8,24 @@ corrupt a new database. `wal_guard` covers the descriptors that the application 
 
 from __future__ import annotations
 
+import gc
 import os
 import sqlite3
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from shlex import quote
-from threading import Lock
+from threading import Lock, RLock
 from typing import NamedTuple, NoReturn
 
 from distinv._util import platforms
+from distinv._util.descriptors import Descriptor
 from distinv._util.durable import replace_file, sync_descriptor, sync_path
 from distinv._util.paths import real_path
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
+from distinv.inventory.database import inherited
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader, open_second
@@ -74,37 +77,62 @@ class _OpenFile(NamedTuple):
 
 
 class FileLock:
-    """An exclusive lock on a store, held until `close` is called or the process ends."""
+    """An exclusive lock on a store, held until it is closed or dropped, or the process ends."""
 
     def __init__(self, path: str) -> None:
         """Acquire the lock. Raises StorageError if it is taken or locking is unsupported."""
         lock = Path(f"{path}.lock")
         try:
-            self._descriptor = platforms.open_file(lock, os.O_RDWR | os.O_CREAT, 0o644)
+            self._descriptor = Descriptor(lock, os.O_RDWR | os.O_CREAT, 0o644)
         except OSError as error:
             raise StorageError(f"the store {path} cannot be opened: {error}") from error
         try:
-            platforms.lock_file(self._descriptor)
+            self._acquire(path)
+        except BaseException:
+            self.close()
+            raise
+        # A path such as `app/../data` is resolved, because it would break if `app` were moved.
+        self.file = _OpenFile(real_path(lock), str(lock), os.fstat(self._descriptor.number))
+
+    def _acquire(self, path: str) -> None:
+        try:
+            if self._descriptor.is_locked_by_this_process():
+                gc.collect()  # The holder may be a dropped store in a reference cycle.
+            self._descriptor.lock()
+        except BlockingIOError as error:
+            raise StorageError(
+                f"the store {path} is in use ({self._descriptor.describe_holder()}). "
+                f"{self._advice()} {sharing_advice(path)}"
+            ) from error
         except OSError as error:
-            os.close(self._descriptor)
-            if isinstance(error, BlockingIOError):
-                raise StorageError(
-                    f"the store {path} is in use; close it first, or choose another file. "
-                    + sharing_advice(path)
-                ) from error
             raise StorageError(
                 f"the store {path} cannot be locked: {error}; put it on a local disk, because "
                 "network file systems often do not support locks"
             ) from error
-        # A path such as `app/../data` is resolved, because it would break if `app` were moved.
-        self.file = _OpenFile(real_path(lock), str(lock), os.fstat(self._descriptor))
-        self._is_held = True
+
+    def _advice(self) -> str:
+        if self._descriptor.is_locked_by_this_process():
+            return (
+                "Use the store that is already open, or call its close() first, for example "
+                "before you run a notebook cell again or reload a module."
+            )
+        return (
+            "Close it in that process, or choose another file. The reloader of a development "
+            "server imports your code in two processes, so open the store on first use, not at "
+            "import."
+        )
+
+    def record_holder(self) -> None:
+        """Let the errors of other processes name this one."""
+        with suppress(OSError):  # A store on a full disk must still open.
+            found = os.lstat(self.file.given_path)
+            # Writing through a link would overwrite another file.
+            if os.path.samestat(found, self.file.status) and found.st_nlink == 1:
+                self._descriptor.record_holder()
 
     def close(self) -> None:
         """Release the lock. Calling this again has no effect."""
-        if self._is_held:
-            self._is_held = False
-            os.close(self._descriptor)
+        self._descriptor.close()
 
 
 class StoreFile:
@@ -118,21 +146,11 @@ class StoreFile:
         """Lock the file. Raises StorageError if it is in use, or is a damaged backup."""
         self._given_path = path
         self._absolute_path = str(Path(path).absolute())
-        with ExitStack() as locks:
-            self._lock = locks.enter_context(closing(FileLock(path)))
-            if os.path.islink(path):
-                # Release 0.4 locks only the link, but other links can lead to the same file.
-                self._lock = locks.enter_context(closing(FileLock(_link_target(path))))
-            try:
-                finish_install(path)
-                verify_checksum(Path(path))
-            except OSError as error:
-                raise StorageError(f"the store {path} cannot be opened: {error}") from error
-            self._locks = locks.pop_all()
-        self._mutex = Lock()
+        self._locks: list[FileLock] = []
+        self._mutex = RLock()  # The garbage collector can call `close` at any point.
         self._syncing = Lock()
-        self._descriptor: int | None = None
-        self._shared_memory: int | None = None
+        self._descriptor: Descriptor | None = None
+        self._shared_memory: Descriptor | None = None
         """A descriptor of the `-shm` file, for the guard."""
         self._guard: WalGuard | None = None
         self._store: _OpenFile | None = None
@@ -143,6 +161,29 @@ class StoreFile:
         self._failed = False
         self._durable = ORIGIN
         """The last position known to be durable. It never decreases; guarded by `_syncing`."""
+        self._process = os.getpid()
+        try:
+            self._lock_and_prepare(path)
+        except BaseException:
+            self.close()
+            raise
+
+    def _lock_and_prepare(self, path: str) -> None:
+        self._add_lock(path)
+        if os.path.islink(path):
+            # Release 0.4 locks only the link, but other links can lead to the same file.
+            self._add_lock(_link_target(path))
+        try:
+            inherited.close_before_opening(path)
+            finish_install(path)
+            verify_checksum(Path(path))
+        except OSError as error:
+            raise StorageError(f"the store {path} cannot be opened: {error}") from error
+
+    def _add_lock(self, path: str) -> None:
+        lock = FileLock(path)
+        self._locks.append(lock)
+        lock.record_holder()
 
     @property
     def path(self) -> str:
@@ -151,16 +192,17 @@ class StoreFile:
             return self._absolute_path
         return self._store.current_path()
 
-    def watch(self) -> None:
+    def watch(self, database: sqlite3.Connection) -> None:
         """Note which files SQLite has opened, and guard them. Raises StorageError.
 
         All later syncs use one descriptor, which stays open until the store is closed. A
         short-lived one could miss write errors, and closing it would release SQLite's locks.
         """
         try:
-            self._descriptor = platforms.open_file(self.path, platforms.SYNC_ACCESS)
-            self._store = _OpenFile(self.path, self._given_path, os.fstat(self._descriptor))
-            self._watch_wal(self._descriptor)
+            self._descriptor = Descriptor(self.path, platforms.SYNC_ACCESS)
+            self._store = _OpenFile(self.path, self._given_path, os.fstat(self._descriptor.number))
+            inherited.register(database, self._store.status)
+            self._watch_wal(self._descriptor.number)
             sync_directory(Path(self.path).parent)
         except OSError as error:
             raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
@@ -173,12 +215,12 @@ class StoreFile:
         shared_memory = f"{store_path}-shm"
         if not os.path.exists(shared_memory):
             return  # SQLite uses a rollback journal where it cannot use a write-ahead log.
-        self._shared_memory = platforms.open_file(shared_memory, os.O_RDONLY)
-        self._guard = WalGuard(store, self._shared_memory)
+        self._shared_memory = Descriptor(shared_memory, os.O_RDONLY)
+        self._guard = WalGuard(store, self._shared_memory.number)
         given_path = _link_target(self._given_path)
         self._wal_files = (
             _OpenFile(wal, f"{given_path}-wal", os.stat(wal)),
-            _OpenFile(shared_memory, f"{given_path}-shm", os.fstat(self._shared_memory)),
+            _OpenFile(shared_memory, f"{given_path}-shm", os.fstat(self._shared_memory.number)),
         )
 
     def release_guard(self) -> None:
@@ -210,17 +252,19 @@ class StoreFile:
 
         Calling this method again has no effect.
         """
+        if os.getpid() != self._process:
+            return  # The fork has closed the descriptors, and may have copied a locked mutex.
         with self._mutex:
-            if not self._closed:
-                self._closed = True
-                self._release_if_idle()
+            self._closed = True
+            self._release_if_idle()
 
     def _release_if_idle(self) -> None:
         if self._closed and self._users == 0:
             for descriptor in (self._descriptor, self._shared_memory):
                 if descriptor is not None:
-                    os.close(descriptor)
-            self._locks.close()
+                    descriptor.close()
+            for lock in self._locks:
+                lock.close()
 
     def checkpoint(self, position: Position) -> Position:
         """Copy committed data into the database file, and return the last durable log position.
@@ -250,7 +294,7 @@ class StoreFile:
                     assert self._descriptor is not None, (
                         "watch() must be called before checkpoint()"
                     )
-                    sync_descriptor(self._descriptor)
+                    sync_descriptor(self._descriptor.number)
                     self._durable = position
             except (OSError, *SQLITE_ERRORS) as error:
                 self._failed = True
@@ -279,12 +323,12 @@ class StoreFile:
         Fails permanently with StorageError if another process has taken the lock, or if
         `has_other_writer` says that one has changed the store, which outdates the caches.
         """
-        lost = self._lock
+        lost = self._locks[-1]
         if lost.file.is_in_place():
             return
         store_path = real_path(self.path)
         try:
-            self._lock = self._locks.enter_context(closing(FileLock(store_path)))
+            self._add_lock(store_path)
         except StorageError:
             self._fail_for(lost.file, "another process may be using the store too")
         lost.close()

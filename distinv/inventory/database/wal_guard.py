@@ -46,9 +46,14 @@ class WalGuard:
         """Let the last connection merge and delete the log. Calling this again has no effect."""
         if os.getpid() != self._process:
             return  # A forked child shares the locks, and would release them for its parent.
-        while self._locks:
-            descriptor, locked = self._locks.pop()
+        for descriptor, locked in self._locks:
             _set_lock(descriptor, locked, is_held=False)
+        self._locks = []
+
+
+def forbid_deleting_wal(store: int) -> None:
+    """Keep every connection from deleting the log, until this descriptor of the store is closed."""
+    _set_lock(store, _SHARED_LOCK, is_held=True)
 
 
 def _set_lock(descriptor: int, locked: _Range, *, is_held: bool) -> None:

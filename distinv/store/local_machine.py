@@ -1,0 +1,40 @@
+"""The state machine of an `InventoryStore`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from distinv.inventory.apply.machine import StateMachine
+
+
+class LocalMachine(StateMachine):
+    """A state machine that commits every command, so that a copy of its store is complete."""
+
+    def check_in_place(self) -> None:
+        with self._connection.guard():
+            self._connection.check_in_place()
+
+    def copy_to(self, path: Path) -> None:
+        self._connection.copy_to(path)
+
+    def roll_back(self, kept_index: int) -> None:
+        """Discard the uncommitted entries after `kept_index`, and rebuild the state in memory.
+
+        This works wherever an exception has interrupted the machine, even within this method.
+        Raises StorageError if the store itself has failed or is closed.
+        """
+        self._connection.forget_interruption()
+        with self._connection.guard():
+            self._database.rollback()
+            self._load()
+            kept = range(self.position.index + 1, kept_index + 1)
+            self._unflushed = [
+                (entry, rejected) for entry, rejected in self._unflushed if entry.index in kept
+            ]
+            self._new_keys = {
+                index: keys for index, keys in self._new_keys.items() if index in kept
+            }
+            self._changed = False
+            self._digest = None
+            for entry, rejected in self._unflushed:
+                self._apply(entry, rejected, build_results=False)
