@@ -73,16 +73,16 @@ class Descriptor:
         return locker is not None and locker.holds_lock
 
     def describe_holder(self) -> str:
-        """Name the process that has locked the file, as in "pid 7, this process"."""
+        """Name the process that has locked the file, as in "(pid 7), in this process"."""
         if self.is_locked_by_this_process():
-            return f"pid {os.getpid()}, this process"
+            return f"(pid {os.getpid()}), in this process"
         try:
             pid = int(positional_io.pread(self.number, _PID_BYTES_MAX, 0))
         except (OSError, ValueError):
-            return "pid unknown"
+            return "(pid unknown)"
         if pid == os.getppid():
-            return f"pid {pid}, the parent of this process"
-        return f"pid {pid}"
+            return f"(pid {pid}), in the parent of this process"
+        return f"(pid {pid})"
 
     def _identity(self) -> tuple[int, int]:
         status = os.fstat(self.number)

@@ -318,12 +318,12 @@ class ClientBackend(Backend):
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
         with closing(ThreadWork(work)) as guarded:  # The caller may close the files that work uses.
-            if not uses_gevent():
-                return await anyio.to_thread.run_sync(guarded)
-            # anyio shares its workers among threads, but gevent's queues work within one thread.
-            await anyio.lowlevel.checkpoint()
-            with anyio.CancelScope(shield=True):
-                return await run_in_own_thread(guarded, "distinv worker")
+            if uses_gevent():
+                # anyio shares its workers among threads, but gevent's queues work within one.
+                await anyio.lowlevel.checkpoint()
+                with anyio.CancelScope(shield=True):
+                    return await run_in_own_thread(guarded, "distinv worker")
+            return await anyio.to_thread.run_sync(guarded)
 
     def check_cancelled(self) -> None:
         with suppress(RuntimeError):  # Under gevent, the thread is not one of anyio's workers.

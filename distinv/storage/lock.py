@@ -36,7 +36,7 @@ def _lock(directory: Path, descriptor: Descriptor, *, shared: bool) -> None:
         descriptor.lock(shared=shared)
     except BlockingIOError as error:
         raise StorageError(
-            f"{directory} is in use by a running server ({descriptor.describe_holder()}). Stop it "
+            f"{directory} is in use by a running server {descriptor.describe_holder()}. Stop it "
             "first, or give this server its own data directory."
         ) from error
     except OSError as error:

@@ -90,7 +90,7 @@ def test_failed_store_can_be_opened_again_without_close(path: Path) -> None:
 
 
 def test_lock_error_names_this_process(path: Path) -> None:
-    expected = rf"\(pid {os.getpid()}, this process\).*close\(\).*notebook"
+    expected = rf"\(pid {os.getpid()}\), in this process.*close\(\).*notebook"
     with InventoryStore(path), pytest.raises(StorageError, match=expected):
         InventoryStore(path)
 
@@ -102,7 +102,7 @@ def test_lock_error_names_the_parent_and_reloaders(path: Path) -> None:
         try:
             InventoryStore("store.db")
         except Exception as error:
-            assert f"(pid {os.getppid()}, the parent of this process)" in str(error)
+            assert f"(pid {os.getppid()}), in the parent of this process" in str(error)
             print(error)
     fork(work)()
     """

@@ -101,7 +101,7 @@ class FileLock:
             self._descriptor.lock()
         except BlockingIOError as error:
             raise StorageError(
-                f"the store {path} is in use ({self._descriptor.describe_holder()}). "
+                f"the store {path} is in use {self._descriptor.describe_holder()}. "
                 f"{self._advice()} {sharing_advice(path)}"
             ) from error
         except OSError as error:
