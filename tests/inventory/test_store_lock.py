@@ -134,6 +134,21 @@ def test_forked_child_neither_locks_nor_loses_the_sales_of_a_later_store(
     assert InventoryStore(path).available("A") == 9
 
 
+def test_forked_child_can_take_over_the_store_that_its_parent_has_closed(path: Path) -> None:
+    program = """
+    def work():
+        own = InventoryStore("store.db")
+        own.ship({"A": 1})
+        assert Path("store.db-shm").exists(), "other readers would not see the locks"
+        os._exit(0)
+    finish = fork(work)
+    store.close()
+    finish()
+    """
+    run_with_forks(path, program)
+    assert InventoryStore(path).available("A") == 9
+
+
 def test_forked_child_leaves_the_directory_lock_to_its_parent(path: Path) -> None:
     program = """
     from distinv.storage.lock import lock_directory
