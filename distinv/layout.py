@@ -15,6 +15,7 @@ from attrs import asdict, evolve, field, fields_dict, frozen
 from distinv._util.durable import Durability, replacement
 from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, check_text
 from distinv._util.messages import Message, text_of
+from distinv._util.paths import expand_home
 from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidRequest, StorageError
 
@@ -179,7 +180,7 @@ class Layout:
     def load(cls, path: str | os.PathLike[str]) -> Layout:
         """Read a TOML file. Raises InvalidRequest if it is unreadable or invalid."""
         try:
-            with Path(path).open("rb") as file:
+            with Path(expand_home(os.fspath(path))).open("rb") as file:
                 data = file.read(SIZE_MAX + 1)
             check_limits(size=len(data))
             is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
@@ -196,7 +197,7 @@ class Layout:
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write a TOML file, replacing any earlier one atomically. Raises StorageError."""
-        target = Path(os.path.realpath(path))
+        target = Path(os.path.realpath(expand_home(os.fspath(path))))
         try:
             with replacement(target, Durability.WHERE_POSSIBLE) as part:
                 part.write_text(self.to_toml(), "utf-8")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from random import Random
 
+from distinv._util.settings import check_type
 from distinv.entry import NodeId
 
 
@@ -15,4 +16,5 @@ def random_id() -> NodeId:
 
 def randomness(seed: int | None) -> Random:
     """Return a generator with this seed, or with a random one."""
+    check_type("seed", seed, int | float | str | bytes | bytearray | None, "an int")
     return Random(os.urandom(16) if seed is None else seed)

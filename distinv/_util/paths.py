@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from pathlib import Path
 
@@ -14,3 +15,32 @@ def real_path(path: Path | str) -> str:
     therefore pass through this function before SQLite gets it.
     """
     return os.path.realpath(path)
+
+
+def expand_home(path: str) -> str:
+    """Replace a leading `~` or `~user/` with the home directory, unless the literal path has data.
+
+    Releases up to 0.6 created a folder named `~`. A server that overlooked it would start empty.
+    """
+    if not path.startswith("~"):
+        return path
+    if path != "~" and not os.path.dirname(path):
+        return path  # A name such as "~backup" is a file, even if there is such a user.
+    expanded = os.path.expanduser(path)
+    if expanded == path or not _has_data(path):
+        return expanded
+    logging.getLogger("distinv").warning(
+        "using the existing %s instead of %s; move it there while it is not in use, or pass its "
+        "full path",
+        real_path(path),
+        expanded,
+    )
+    return os.path.join(os.curdir, path)
+
+
+def _has_data(path: str) -> bool:
+    """Return whether anything but an empty folder is at `path`."""
+    try:
+        return bool(os.listdir(path))
+    except (OSError, ValueError):
+        return os.path.lexists(path)

@@ -22,7 +22,7 @@ from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.credentials import Claims
-from distinv.errors import DistinvError
+from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 from distinv.wire.versions import NEWEST_PROTOCOL
@@ -155,3 +155,9 @@ class _HasBackend(Protocol[B_co]):
 def backend_of(inventory: _HasBackend[B_co]) -> B_co:
     """Return the backend of a client or a store."""
     return inventory._backend
+
+
+def check_inventory(client: object) -> None:
+    """Raise ConfigError for a `client` argument that has no backend, such as a cluster's name."""
+    if not hasattr(client, "_backend"):
+        raise ConfigError(f"client must be an InventoryClient, not {type(client).__name__}")

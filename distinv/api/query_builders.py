@@ -15,6 +15,7 @@ from uuid import UUID
 
 import msgspec
 
+from distinv._util.settings import checked_flag
 from distinv.api.arguments import (
     check_keywords,
     exact_int,
@@ -406,6 +407,7 @@ def ledger(
     """
     since = start_of(since)
     at = isinstance(since, datetime)
+    newest_first = checked_flag("newest_first", newest_first, InvalidRequest)
     query = queries.LedgerQuery(
         text(sku),
         text(location),
@@ -414,7 +416,7 @@ def ledger(
         time_us_of(since) if isinstance(since, datetime) else None,
         None if after is None else ledger_cursor(after, newest_first),
         exact_int(limit),
-        bool(newest_first),
+        newest_first,
     )
     if until is not None:  # Servers of earlier releases know only the plain query.
         fields = msgspec.structs.asdict(query)
@@ -502,7 +504,7 @@ def list_reservations(
         text_id(reference),
         None if after is None else id_of(after),
         exact_int(limit),
-        bool(newest_first),
+        checked_flag("newest_first", newest_first, InvalidRequest),
     )
     return _prepare_page(
         query, options, lambda page: [reservation_of(row, page.seq) for row in page.reservations]

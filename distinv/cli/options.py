@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from distinv._util import platforms
+from distinv._util.paths import expand_home
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ def add_network(parser: argparse.ArgumentParser, *, required: bool = True) -> No
     group.add_argument(
         "--key",
         metavar="FILE",
+        type=expand_home,
         help="cluster key file or, for a client, a credential file (default: the DISTINV_KEY "
         "environment variable)",
     )
@@ -170,12 +172,16 @@ probability = checked_type(
 positive = checked_type("a number above 0 and below 1000000", float, lambda each: 0 < each < 1e6)
 
 
+def any_path(text: str) -> Path:
+    return Path(expand_home(text))
+
+
 def utf8_path(text: str) -> Path:
     try:
         text.encode()
     except UnicodeError:
         raise argparse.ArgumentTypeError("the path is not valid UTF-8") from None
-    return Path(text)
+    return any_path(text)
 
 
 def reads_file(options: argparse.Namespace, path: Path | None, option: str) -> bool:

@@ -31,6 +31,11 @@ CHECK_INTERVAL_US = 100_000
 RETRY_AFTER = 0.1
 """Seconds that a caller is asked to wait after `Overloaded`."""
 
+NO_SERVER_ADVICE = (
+    "Start a server with `distinv serve`, or check the cluster name, the key and the "
+    "addresses (`servers=` or `--servers`). Run `distinv doctor` to find the cause."
+)
+
 
 class ConnectionProblems:
     """Records connection problems while the client has no server, and turns them into errors for
@@ -96,7 +101,8 @@ class ConnectionProblems:
             return self._not_served(reason)
         if self._denied is None:
             return NoServer(
-                f"No server of the cluster {self._cluster_name!r} answers.{attempts}{self._foreign}"
+                f"No server of the cluster {self._cluster_name!r} answers.{attempts} "
+                f"{NO_SERVER_ADVICE}{self._foreign}"
             )
         return self._error_for(self._denied)
 

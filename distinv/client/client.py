@@ -26,6 +26,8 @@ from distinv._util.eventloop import (
     task_check,
 )
 from distinv._util.field_types import NUMBER_MAX
+from distinv._util.settings import check_type, checked_flag, checked_list
+from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout
 from distinv.client.admin.key_change import BuildRequest, KeyChange
 from distinv.client.backend import ClientBackend, wrong_event_loop
@@ -51,7 +53,7 @@ from distinv.credentials import (
     revoked_names,
 )
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
-from distinv.discovery.environment import default_servers
+from distinv.discovery.environment import server_addresses
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.errors import (
@@ -63,7 +65,7 @@ from distinv.errors import (
     TimedOut,
 )
 from distinv.methods.async_inventory import AsyncInventory
-from distinv.transport.addresses import choose_binding, parse_addresses
+from distinv.transport.addresses import choose_binding
 from distinv.transport.api import Address, TransportContext, TransportFactory, reliability_of
 from distinv.transport.hosting import open_transport
 from distinv.wire.endpoint import Endpoint
@@ -83,6 +85,7 @@ _NO_COMMIT = "The cluster did not commit a log entry in time."
 _PLUGIN = re.compile(r"[A-Za-z0-9_-]{1,32}")
 
 
+@refuses("with", "use `async with`, or distinv.sync.InventoryClient in blocking code")
 @renamed_members(noticed="warnings", dismiss_server="decommission_server")
 class InventoryClient(AsyncInventory):
     """Asynchronous client of a cluster.
@@ -150,6 +153,7 @@ class InventoryClient(AsyncInventory):
         from distinv.plugins.manager import plugins_with  # Importing pluggy is slow.
 
         self._config = config or lan()
+        check_type("config", self._config, Config, "a Config")
         limits = self._config.limits
         self._cluster_name = text_name("the cluster name", cluster_name, limits)
         self._name = "" if name is None else text_name("the client name", name, limits)
@@ -162,14 +166,14 @@ class InventoryClient(AsyncInventory):
                 f"the name {self._name!r}; omit the name"
             )
         claims = self._key.claims if isinstance(self._key, Credential) else None
-        self._insecure = insecure
-        if servers is None:
-            servers = default_servers(discovery, self._config.network)
-        self._servers = parse_addresses(servers or (), self._config.network)
+        self._insecure = checked_flag("insecure", insecure)
+        self._servers = server_addresses(servers, discovery, self._config.network)
+        if tracer is not None and not hasattr(tracer, "command"):
+            raise ConfigError("tracer must have a `command` method; see distinv.telemetry.tracing")
         self._backend = ClientBackend(
             self._cluster_name, claims, self._config.timing, timeout, tracer
         )
-        registry = plugins_with(plugins)
+        registry = plugins_with(checked_list("plugins", plugins))
         discovery = discovery or ("static" if self._servers else "beacon")
         self._discovery = registry.load("discovery", discovery)
         self._transport = registry.load("transport", "udp" if transport is None else transport)
@@ -375,6 +379,7 @@ class InventoryClient(AsyncInventory):
         """
         driver = self._backend.require_driver()
         deadline = self._backend.deadline(timeout)
+        digest = checked_flag("digest", digest, InvalidRequest)
         completion = await driver.call(
             lambda now: driver.session.status(now, deadline, digest=digest)
         )
@@ -623,6 +628,7 @@ class InventoryClient(AsyncInventory):
             PermissionDenied: The client has a credential instead of the cluster key.
             Unavailable: A server stopped answering.
         """
+        confirmed = checked_flag("confirmed", confirmed, InvalidRequest)
         new = load_key(content_or_path(key))
         assert new is not None
         return await self._key_change(timeout).add(new, confirmed=confirmed)
@@ -666,6 +672,7 @@ class InventoryClient(AsyncInventory):
             PermissionDenied: The client has a credential instead of the cluster key.
             Unavailable: A server stopped answering.
         """
+        confirmed = checked_flag("confirmed", confirmed, InvalidRequest)
         own = seal_for(self._key).key_print.hex()
         fingerprint = fingerprint_of(content_or_path(key))
         record = partial(self._admin_request, "drop_key", None, timeout, name=fingerprint)
@@ -694,6 +701,7 @@ class InventoryClient(AsyncInventory):
         confirmed: bool = False,
         name: str = "",
     ) -> bytes:
+        confirmed = checked_flag("confirmed", confirmed, InvalidRequest)
         driver = self._backend.require_driver()
         deadline = self._backend.deadline(timeout)
         node = 0 if server is None else await self._node_of(server, timeout)

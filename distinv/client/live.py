@@ -18,9 +18,10 @@ import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
+from distinv._util.wrong_with import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
-from distinv.api.backend import backend_of
+from distinv.api.backend import backend_of, check_inventory
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
@@ -162,6 +163,7 @@ def _check_location(copy: StockCopy, name: str) -> None:
         raise UnknownLocation(f"There is no location {name!r:.80}.")
 
 
+@refuses("with", "use `async with`, or distinv.sync.LiveStock in blocking code")
 class LiveStock(LiveReads):
     """An in-memory copy of a cluster's items and levels that keeps itself up to date.
 
@@ -184,6 +186,7 @@ class LiveStock(LiveReads):
     """
 
     def __init__(self, client: InventoryClient) -> None:
+        check_inventory(client)
         self._backend = backend_of(client)
         if self._backend.is_partitioned:
             raise ConfigError(
@@ -227,7 +230,11 @@ class LiveStock(LiveReads):
         if self._error is not None:
             raise type(self._error)(str(self._error))
         if self._copy is None:
-            raise NoServer("The stock has not been loaded from the servers yet.")
+            raise NoServer(
+                "The stock has not been loaded from the servers yet. Call `wait` first, inside the "
+                "`async with` block if the LiveStock is asynchronous. If that times out, run "
+                "`distinv doctor`."
+            )
         return self._copy
 
     @property

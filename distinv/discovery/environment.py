@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 
 from distinv.config import Network
 from distinv.errors import ConfigError
@@ -10,6 +11,15 @@ from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address
 
 SERVERS_VARIABLE = "DISTINV_SERVERS"
+
+
+def server_addresses(
+    servers: Iterable[str | Address] | None, discovery: object, network: Network
+) -> tuple[Address, ...]:
+    """Return the addresses for the `servers` argument of a constructor. Raises ConfigError."""
+    if servers is None:
+        return default_servers(discovery, network)
+    return parse_addresses(servers or (), network)
 
 
 def default_servers(discovery: object, network: Network) -> tuple[Address, ...]:

@@ -12,9 +12,11 @@ from pathlib import Path
 from typing import Literal
 from uuid import UUID
 
+from distinv._util.settings import checked_flag, checked_path, checked_safeguard
 from distinv.api.arguments import text_id
 from distinv.api.past_arguments import end_of, start_of
 from distinv.api.values import RejectionError
+from distinv.errors import InvalidRequest
 from distinv.import_report import ImportReport
 from distinv.layout import Layout
 from distinv.methods.async_methods import AsyncMethods
@@ -263,9 +265,15 @@ class AsyncInventory(AsyncMethods):
         from distinv.files.plain_texts import with_plain_texts
         from distinv.files.reading.options import ReadingOptions  # `files` is loaded on first use.
 
+        if create is not None:
+            create = checked_flag("create", create, InvalidRequest)
+        if in_units is not None:
+            in_units = checked_flag("in_units", in_units, InvalidRequest)
+        if refused_to is not None:
+            refused_to = checked_path("refused_to", refused_to, InvalidRequest)
         importing = import_export.import_file(
             self._backend,
-            Path(path),
+            Path(checked_path("path", path, InvalidRequest)),
             ReadingOptions(
                 format=format,
                 columns=columns,
@@ -285,14 +293,14 @@ class AsyncInventory(AsyncMethods):
                 after_undo=after_undo,
                 negative_stock=negative_stock,
                 new_item_scale=new_item_scale,
-                guess=guess,
+                guess=checked_flag("guess", guess, InvalidRequest),
             ),
             RunOptions(
                 kind=kind,
                 layout=layout,
                 import_id=text_id(import_id),
                 on_error=on_error,
-                dry_run=dry_run,
+                dry_run=checked_safeguard("dry_run", dry_run, InvalidRequest),
                 progress=progress,
                 in_units=in_units,
                 count=count,
@@ -339,6 +347,7 @@ class AsyncInventory(AsyncMethods):
         from distinv.files.booking import undo  # `files` is loaded on first use.
         from distinv.files.plain_texts import with_plain_texts
 
+        dry_run = checked_safeguard("dry_run", dry_run, InvalidRequest)
         undoing = undo.undo_import(self._backend, text_id(import_id), dry_run=dry_run)
         return await with_plain_texts(undoing)
 
@@ -411,9 +420,9 @@ class AsyncInventory(AsyncMethods):
         from distinv.files.plain_texts import with_plain_texts
 
         file = export_file.ExportFile(
-            path,
+            checked_path("path", path, InvalidRequest),
             format,
-            for_excel=for_excel,
+            for_excel=checked_flag("for_excel", for_excel, InvalidRequest),
             separator=separator,
             check_cancelled=self._backend.check_cancelled,
         )
@@ -424,7 +433,7 @@ class AsyncInventory(AsyncMethods):
             at=end_of(at),
             since=start_of(since),
             until=end_of(until),
-            by_location=by_location,
+            by_location=checked_flag("by_location", by_location, InvalidRequest),
             dated_by=dated_by,
         )
         return await with_plain_texts(exporting)

@@ -28,6 +28,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
+from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout, rows_of, text
 from distinv.api.backend import Backend, Export, ServerProtocols, backend_of
 from distinv.api.calls import Call
@@ -77,6 +78,7 @@ from distinv.partitions.watching import MergedWatch
 T = TypeVar("T")
 
 
+@refuses("with", "use `async with`, or distinv.sync.PartitionedClient in blocking code")
 class PartitionedClient(AsyncInventory):
     """Client for an inventory that is partitioned by SKU across several clusters.
 

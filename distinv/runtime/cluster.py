@@ -24,11 +24,20 @@ import anyio
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness
 from distinv._util.eventloop import require_running_clock
+from distinv._util.paths import expand_home, real_path
+from distinv._util.settings import (
+    check_type,
+    checked_flag,
+    checked_integer,
+    checked_list,
+    checked_path,
+)
+from distinv._util.wrong_with import refuses
 from distinv.api.arguments import seconds_of
-from distinv.config import SECOND, Config, lan, text_name
+from distinv.config import SECOND, Config, Limits, lan, text_name
 from distinv.core.leader import Leader
 from distinv.discovery.api import DiscoveryFactory
-from distinv.discovery.environment import default_servers
+from distinv.discovery.environment import server_addresses
 from distinv.election.api import ElectionFactory
 from distinv.entry import NodeId
 from distinv.errors import (
@@ -48,13 +57,13 @@ from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.sharedlog.api import LogFactory
 from distinv.storage.api import StorageFactory
-from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.tcp_with_udp import open_udp_and_tcp
 from distinv.wire.key_file import KEY_VARIABLE, content_or_path, load_key
 from distinv.wire.messages import StatusReply
 
 
+@refuses("with", "use `async with` in a coroutine, or run the server with `distinv serve`")
 @renamed_members(transfer="transfer_leadership")
 class Cluster:
     """One server of the cluster `name`, running in this process.
@@ -125,50 +134,42 @@ class Cluster:
             PluginError: A plugin is unknown or fails to load.
         """
         self._config = config or lan()
+        check_type("config", self._config, Config, "a Config")
         limits = self._config.limits
         self._name = text_name("the cluster name", name, limits)
-        given = Path(data_dir).resolve().name if server_name is None else server_name
-        self._server_name = text_name("the server name", given or "server", limits)
-        if expect is not None and not 1 <= expect <= limits.servers_max:
-            raise ConfigError(f"expect must be between 1 and {limits.servers_max}, got {expect}")
-        if advertise is not None and log is None:
-            raise ConfigError(
-                "--advertise (advertise=) requires a shared log (--log). Without a shared log, "
-                "servers learn each other's addresses from incoming traffic. Instead, pass the "
-                "published addresses in --servers to every server and client"
-            )
-        if servers is None:
-            servers = default_servers(discovery, self._config.network)
-        addresses = parse_addresses(servers or (), self._config.network)
-        registry = Plugins(plugins)
+        directory = Path(checked_path("data_dir", data_dir))
+        self._server_name = _server_name(server_name, directory, limits)
+        if expect is not None:
+            expect = checked_integer("expect", expect, 1, limits.servers_max)
+        _check_own_addresses(bind, advertise, has_log=log is not None)
+        addresses = server_addresses(servers, discovery, self._config.network)
+        registry = Plugins(checked_list("plugins", plugins))
         self._observer_group = ObserverGroup(
             registry.observers(), self._name, self._server_name, registry.optional_observers()
         )
         # A disabled plugin may contain an observer, so the server's status must report it.
         self._observer_group.failures += registry.problems()
         discovery = discovery or ("static" if addresses else "beacon")
-        key = content_or_path(key)
-        if key is None:
-            key = os.environ.get(KEY_VARIABLE)
+        key, key_file = _key_and_file(key)
         self._plan = Plan(
             settings=Settings(
                 self._name,
                 self._server_name,
                 expect or 0,
                 registry.name_of("election", election),
-                preempt,
+                checked_flag("preempt", preempt),
                 multicast_label=registry.name_of("multicast", multicast),
                 elections=registry.switchable("election"),
                 multicasts=registry.switchable("multicast"),
                 trace_clock_ns=time.perf_counter_ns if LOGGER.isEnabledFor(logging.DEBUG) else None,
             ),
             config=self._config,
-            data_dir=Path(data_dir),
-            key=load_key(key),
-            key_file=Path(key) if isinstance(key, (str, os.PathLike)) else None,
+            data_dir=directory,
+            key=key,
+            key_file=key_file,
             bind=bind,
             advertise=advertise,
-            insecure=insecure,
+            insecure=checked_flag("insecure", insecure),
             servers=addresses,
             election=registry.load("election", election),
             multicast=registry.load("multicast", multicast),
@@ -461,6 +462,34 @@ class Cluster:
         raise ConfigError(
             f"{target!r} is not another voter of this cluster; the other voters are: {choices}"
         )
+
+
+def _server_name(given: str | None, data_dir: Path, limits: Limits) -> str:
+    if given is None:
+        given = Path(real_path(data_dir)).name
+    return text_name("the server name", given or "server", limits)
+
+
+def _check_own_addresses(bind: str | None, advertise: str | None, *, has_log: bool) -> None:
+    check_type("bind", bind, str | None, 'text such as "10.0.0.5:4747" or ":4747"')
+    check_type("advertise", advertise, str | None, 'text such as "10.0.0.5:4747"')
+    if advertise is not None and not has_log:
+        raise ConfigError(
+            "--advertise (advertise=) requires a shared log (--log). Without a shared log, "
+            "servers learn each other's addresses from incoming traffic. Instead, pass the "
+            "published addresses in --servers to every server and client"
+        )
+
+
+def _key_and_file(given: bytes | str | os.PathLike[str] | None) -> tuple[bytes | None, Path | None]:
+    """Return the cluster key, and the file that it was read from."""
+    source = content_or_path(given)
+    if source is None:
+        source = os.environ.get(KEY_VARIABLE)
+    if not isinstance(source, str | os.PathLike):
+        return load_key(source), None
+    path = expand_home(os.fsdecode(source))
+    return load_key(path), Path(path)
 
 
 Server = Cluster

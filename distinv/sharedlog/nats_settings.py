@@ -12,6 +12,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from attrs import field, frozen
 
+from distinv._util.paths import expand_home
 from distinv.errors import ConfigError
 
 _URL = re.compile(r"nats://(?:(?P<login>[^@/?]*)@)?(?P<hosts>[^@?]+?)/?(?:\?(?P<options>[^@]*))?")
@@ -162,7 +163,7 @@ def _tls() -> dict[str, Any]:
 
 def _file(variable: str) -> str | None:
     """Return the path in an environment variable, or None. Raises ConfigError if unreadable."""
-    path = os.environ.get(variable)
+    path = expand_home(os.environ.get(variable, ""))
     if path and not (os.path.isfile(path) and os.access(path, os.R_OK)):
         raise ConfigError(f"{variable} must be the path of a readable file")
     return path or None

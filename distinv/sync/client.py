@@ -22,8 +22,10 @@ from attrs import frozen
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.forks import process_key
+from distinv._util.settings import checked_list
+from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout
-from distinv.api.backend import Backend, ServerProtocols, backend_of
+from distinv.api.backend import Backend, ServerProtocols, backend_of, check_inventory
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
@@ -250,6 +252,7 @@ class Threaded(BlockingInventory, Generic[Client]):
         self._backend.close()
 
 
+@refuses("async with", "use `with`, or distinv.InventoryClient in asynchronous code")
 @renamed_members(noticed="warnings", dismiss_server="decommission_server")
 class InventoryClient(Threaded[client.InventoryClient], ClusterMethods):
     """Blocking client of a cluster.
@@ -295,13 +298,14 @@ class InventoryClient(Threaded[client.InventoryClient], ClusterMethods):
         tracer: client.Tracer | None = None,
     ) -> None:
         # Each process makes its own client, so iterators must be read into lists.
-        addresses = servers if servers is None or isinstance(servers, str) else list(servers)
+        if servers is not None and not isinstance(servers, str):
+            servers = checked_list("servers", servers)
         make = partial(
             client.InventoryClient,
             cluster_name,
             key=key,
-            servers=addresses,
-            plugins=list(plugins),
+            servers=servers,
+            plugins=checked_list("plugins", plugins),
             name=name,
             timeout=timeout,
             discovery=discovery,
@@ -370,6 +374,8 @@ class _ProcessStock:
                 self.has_timed_out = True
 
 
+@refuses("with", "use it directly, because it stops when its client is closed")
+@refuses("async with", "use it directly, or distinv.LiveStock in asynchronous code")
 class LiveStock(live.LiveReads):
     """Blocking version of `distinv.LiveStock`, which any thread may read.
 
@@ -391,6 +397,7 @@ class LiveStock(live.LiveReads):
     """
 
     def __init__(self, client: InventoryClient) -> None:
+        check_inventory(client)
         self._backend = backend_of(client)
         self._running: dict[int, _ProcessStock] = {}
         """The stock of this process and of its ancestors, by process key, oldest first."""

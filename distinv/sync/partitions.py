@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
+from distinv._util.wrong_with import refuses
 from distinv.api.backend import Backend, Export, backend_of
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
@@ -52,6 +53,7 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
         return self.call(lambda client: backend_of(client).export(open_export))
 
 
+@refuses("async with", "use `with`, or distinv.PartitionedClient in asynchronous code")
 class PartitionedClient(Threaded[partitioned.PartitionedClient], PartitionMethods):
     """Blocking version of `distinv.PartitionedClient`.
 

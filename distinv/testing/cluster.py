@@ -26,6 +26,7 @@ from distinv import config as presets
 from distinv import sync
 from distinv._util.eventloop import require_running_clock, steady_loop
 from distinv._util.hosts import format_address
+from distinv._util.wrong_with import refuses
 from distinv.client.client import InventoryClient
 from distinv.config import Config, FaultSettings
 from distinv.entry import NodeId
@@ -214,6 +215,7 @@ class MemoryServer:
         return f"<{self.name} {state}>"
 
 
+@refuses("with", "use `async with` in a coroutine")
 class MemoryCluster:
     """A cluster whose servers and clients all run in the current event loop.
 

@@ -37,6 +37,8 @@ import distinv
 from distinv import sync
 from distinv._util import platforms
 from distinv._util.eventloop import require_running_clock
+from distinv._util.settings import checked_path
+from distinv._util.wrong_with import refuses
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
@@ -97,6 +99,7 @@ class ServerStatus:
     """Name of the multicast that the server uses."""
 
 
+@refuses("with", "use `async with` in a coroutine")
 class ServerProcesses:
     """A cluster of server processes on this machine, as an async context manager."""
 
@@ -163,7 +166,7 @@ class ServerProcesses:
             key = load_key(content_or_path(key))
         # A client without an explicit key would use the key from the environment.
         self.key = new_key() if key is None and KEY_VARIABLE in os.environ else key
-        self._directory = Path(directory) if directory is not None else None
+        self._directory = None if directory is None else Path(checked_path("directory", directory))
         self._keep = directory is not None
         self._loss = loss
         self._seed = seed

@@ -26,6 +26,7 @@ from typing import Any
 
 from distinv._util.durable import Durability, replacement
 from distinv._util.hosts import format_address
+from distinv._util.settings import checked_path
 from distinv.config import FaultSettings
 from distinv.transport.api import Address
 from distinv.transport.faulty import EVERYBODY, parse_cut, parse_steering
@@ -42,7 +43,7 @@ class FaultControl:
         Args:
             path: The file to write. Its directory must exist.
         """
-        self.path = Path(path)
+        self.path = Path(checked_path("path", path))
         self._settings: dict[str, Any] = {}
 
     def set(

@@ -11,6 +11,7 @@ from ipaddress import ip_address
 from attrs import evolve, frozen
 
 from distinv._util.hosts import format_address, is_link_local
+from distinv._util.settings import checked_list, checked_port
 from distinv.config import Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
@@ -127,13 +128,24 @@ def parse_addresses(servers: Iterable[str | Address], network: Network) -> tuple
     """
     if isinstance(servers, str):
         servers = servers.split(",")
-    return tuple(
-        parse_address(server, network.host, network.port)
-        if isinstance(server, str)
-        else (canonical_host(str(server[0]).strip("[]")), int(server[1]))
-        for server in servers
-        if not isinstance(server, str) or server.strip()
-    )
+    addresses = []
+    for server in checked_list("servers", servers):
+        if not isinstance(server, str):
+            addresses.append(_parse_pair(server))
+        elif server.strip():
+            addresses.append(parse_address(server, network.host, network.port))
+    return tuple(addresses)
+
+
+def _parse_pair(server: Address) -> Address:
+    problem = f'each of servers must be "HOST:PORT" or a (host, port) pair, not {server!r:.60}'
+    if isinstance(server, bytes):
+        raise ConfigError(problem)
+    try:
+        host, port = server[0], server[1]
+    except (TypeError, LookupError):
+        raise ConfigError(problem) from None
+    return canonical_host(str(host).strip("[]")), checked_port("a port in servers", port)
 
 
 async def choose_binding(

@@ -39,6 +39,7 @@ import anyio.lowlevel
 from attrs import define, evolve, frozen
 
 from distinv._util.deprecation import deprecated_aliases
+from distinv._util.settings import checked_path
 from distinv.config import SECOND, FaultSettings, Limits
 from distinv.errors import ConfigError
 from distinv.transport.addresses import split_address
@@ -392,7 +393,7 @@ class FaultyFactory:
         settings = self.settings or context.network.faults
         check_faults(settings)
         path = self.steering or os.environ.get(STEERING_VARIABLE)
-        steering = FaultControlFile(path, settings) if path else None
+        steering = FaultControlFile(checked_path("steering", path), settings) if path else None
         if steering is not None:
             settings = steering.settings
         return FaultyTransport(await self.inner(context), settings, self.cuts, steering)

@@ -25,12 +25,15 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from distinv._util.settings import check_type, checked_safeguard, checked_texts
+from distinv.api.backend import check_inventory
 from distinv.api.caller_warnings import collecting_warnings
 from distinv.api.json_values import as_json
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
-from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownItem
+from distinv.errors import ConfigError, DistinvError, OutcomeUnknown, Unavailable, UnknownItem
 from distinv.http_errors import problem_of
+from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Reservation
 from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
@@ -105,11 +108,17 @@ def make_app(
         A Starlette application, which can be served directly or mounted in another one.
 
     Raises:
-        ConfigError: `path_prefix` or one of `origins` is invalid.
+        ConfigError: An argument is invalid.
     """
-    allowed_origins = checked_origins(origins)
+    _check_clients(client, open_client, stock)
+    check_type("path_prefix", path_prefix, str, 'text such as "/stock"')
+    needs_credential = checked_safeguard("needs_credential", needs_credential)
+    direct = checked_safeguard("direct", direct)
+    allowed_origins = checked_origins(checked_texts("origins", origins))
     access = Access(client, open_client, needs_credential=needs_credential)
-    allowed_hosts = None if hosts is None else tuple([host.lower() for host in hosts])
+    allowed_hosts = None
+    if hosts is not None:
+        allowed_hosts = tuple([host.lower() for host in checked_texts("hosts", hosts)])
     anonymous = AnonymousPolicy(allowed_hosts, direct, needs_credential)
     requests = ConcurrencyLimit(REQUESTS_MAX, "requests")
     streams = ConcurrencyLimit(STREAMS_MAX, "open streams")
@@ -163,6 +172,17 @@ def make_app(
     )
     app.router.redirect_slashes = False
     return app
+
+
+def _check_clients(client: object, open_client: object, stock: object) -> None:
+    check_inventory(client)
+    if isinstance(client, BlockingInventory):
+        raise ConfigError(
+            "client must be an asynchronous distinv.InventoryClient, not a blocking one or a store"
+        )
+    if open_client is not None:
+        check_type("open_client", open_client, Callable, "a function that returns a client")
+    check_type("stock", stock, LiveStock | None, "an asynchronous distinv.LiveStock")
 
 
 def _operation_routes(

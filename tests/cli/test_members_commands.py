@@ -14,6 +14,7 @@ from command_line import CommandLine, Ran
 from support.polling import eventually_blocking
 
 from distinv.cli.cluster.members import leader_id, wait_for_successor
+from distinv.client.availability import NO_SERVER_ADVICE
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 
@@ -214,6 +215,6 @@ def test_admin_commands_report_an_unreachable_cluster(
     nowhere = ("--cluster", "no-such", "--beacon-port", str(free_port()), "--timeout", "0.3")
     ran = distinv(*arguments, *nowhere, "--json")
     assert ran.status == 3
-    assert one_line(ran) == "No server of the cluster 'no-such' answers."
+    assert one_line(ran) == f"No server of the cluster 'no-such' answers. {NO_SERVER_ADVICE}"
     assert ran.json["error"]["code"] == "no_server"
     assert ran.json["error"]["retryable"] is True

@@ -12,6 +12,7 @@ from command_line import stocked
 
 from distinv.cli.inventory.common import parse_line
 from distinv.cli.main import main
+from distinv.client.availability import NO_SERVER_ADVICE
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.model import Line
 
@@ -239,7 +240,9 @@ def test_unreachable_cluster_exits_with_status_3(distinv: CommandLine) -> None:
         assert ran.status == 3
         assert ran.json["error"]["code"] == "no_server"
         assert ran.json["error"]["retryable"] is True
-        assert ran.err == "distinv: No server of the cluster 'nobody' answers.\n"
+        assert (
+            ran.err == f"distinv: No server of the cluster 'nobody' answers. {NO_SERVER_ADVICE}\n"
+        )
 
 
 def test_cluster_name_can_come_from_the_environment(

@@ -8,6 +8,7 @@ import pytest
 
 from distinv import errors
 from distinv.client.availability import (
+    NO_SERVER_ADVICE,
     ConnectionLog,
     ConnectionProblems,
     ConnectionState,
@@ -21,7 +22,7 @@ from distinv.wire.events import Notice
 HERE, THERE = ("10.0.0.1", 4747), ("10.0.0.2", 4747)
 NORTH = Server(NodeId(1), "north", HERE)
 SOUTH = Server(NodeId(2), "south", THERE)
-NO_SERVER = "No server of the cluster 'shop' answers."
+NO_SERVER = f"No server of the cluster 'shop' answers. {NO_SERVER_ADVICE}"
 
 
 def explain(problems: ConnectionProblems) -> str:

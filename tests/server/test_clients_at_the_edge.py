@@ -10,6 +10,7 @@ import pytest
 from virtual_cluster import MS, CheckedServer, Till, VirtualCluster, level_of
 
 from distinv.api import calls, query_builders
+from distinv.client.availability import NO_SERVER_ADVICE
 from distinv.client.context import Context
 from distinv.client.routing.servers import Dialed, host_and_port
 from distinv.client.session import ClientSession
@@ -254,7 +255,7 @@ def test_error_says_what_was_tried(transport: str | None, tried: str) -> None:
     till = EdgeTill(shop, [FRONT], lambda at: None, transport)
     error = shop.ends(till.submit(calls.put_item("mug"), seconds=5)).error
     assert isinstance(error, NoServer)
-    assert str(error).endswith(f"Tried 192.0.2.1:4747{tried}")
+    assert str(error).endswith(f"Tried 192.0.2.1:4747{tried} {NO_SERVER_ADVICE}")
     assert len(till.sockets) < 10
 
 

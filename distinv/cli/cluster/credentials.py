@@ -8,6 +8,7 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from distinv._util.paths import expand_home
 from distinv.cli.cluster.keys import make_stdout_private, write_secret
 from distinv.cli.connection import with_client
 from distinv.cli.options import Commands, add_client, add_json
@@ -77,16 +78,19 @@ def _add_credential(commands: Commands) -> None:
     parser.add_argument(
         "--key",
         metavar="FILE",
+        type=expand_home,
         help="cluster key file (default: the DISTINV_KEY environment variable)",
     )
     parser.add_argument(
         "--out",
         metavar="FILE",
+        type=expand_home,
         help="write to this file, readable only by you (default: standard output)",
     )
     parser.add_argument(
         "--show",
         metavar="FILE",
+        type=expand_home,
         help="show the rights of an existing credential instead of creating one",
     )
     add_json(parser)

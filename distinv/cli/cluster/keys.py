@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from distinv._util.durable import sync_descriptor, sync_path
+from distinv._util.paths import expand_home
 from distinv.cli.cluster.status import describe_key
 from distinv.cli.connection import with_client
 from distinv.cli.options import Commands, add_client, add_json
@@ -32,6 +33,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "file",
         metavar="FILE",
+        type=expand_home,
         nargs="?",
         help="file to create, readable only by you (default: standard output)",
     )
@@ -54,6 +56,7 @@ def add_to(commands: Commands) -> None:
     change.add_argument(
         "file",
         metavar="FILE",
+        type=expand_home,
         nargs="?",
         help="key file; `use` and `drop` also accept a fingerprint",
     )

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from distinv._util.messages import FOR_EXCEL, translate
+from distinv._util.paths import expand_home
 from distinv.cli.connection import with_client
 from distinv.cli.files.report import show_details, some_names, summary_of
 from distinv.cli.files.undo import run_undo
@@ -57,7 +58,7 @@ def add_to(commands: Commands) -> None:
         "validated first, and errors are reported with their line numbers.",
     )
     source = reading.add_mutually_exclusive_group(required=True)
-    source.add_argument("file", metavar="FILE", nargs="?", help="file to import")
+    source.add_argument("file", metavar="FILE", type=expand_home, nargs="?", help="file to import")
     source.add_argument(
         "--undo",
         metavar="ID",
@@ -97,7 +98,7 @@ def add_to(commands: Commands) -> None:
         "identical files, which `distinv import --kind set` can read. With --what report, write "
         "each item's opening stock, movements and closing stock for a period.",
     )
-    writing.add_argument("file", metavar="FILE", help="file to write")
+    writing.add_argument("file", metavar="FILE", type=expand_home, help="file to write")
     writing.add_argument(
         "--what", choices=("levels", "items", "report"), default="levels", help="data to export"
     )
@@ -225,6 +226,7 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--refused",
         metavar="FILE",
+        type=expand_home,
         help="write rejected lines to this file, so that you can correct and import them",
     )
     parser.add_argument(
@@ -274,7 +276,10 @@ def _add_mapping(parser: argparse._ActionsContainer) -> None:
         help="read the file by the layout with this name, and save the layout that was used",
     )
     parser.add_argument(
-        "--layout", metavar="FILE", help="read the file by this TOML layout (default: detected)"
+        "--layout",
+        metavar="FILE",
+        type=expand_home,
+        help="read the file by this TOML layout (default: detected)",
     )
     parser.add_argument(
         "--guess",

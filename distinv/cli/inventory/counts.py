@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
+from distinv._util.paths import expand_home
 from distinv.cli.files.commands import add_reading, run_import
 from distinv.cli.inventory.common import add_command, add_limit, add_local, add_metadata
 from distinv.cli.inventory.handlers import call, lists, sends
@@ -65,7 +66,9 @@ def add_to(commands: Commands) -> None:
         "added up.",
     )
     _add_id(reading)
-    reading.add_argument("file", metavar="FILE", help="CSV, spreadsheet or JSON file of counts")
+    reading.add_argument(
+        "file", metavar="FILE", type=expand_home, help="CSV, spreadsheet or JSON file of counts"
+    )
     add_reading(reading)
     add_client(reading)
     reading.set_defaults(run=_import)

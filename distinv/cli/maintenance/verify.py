@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import argparse
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from distinv.api.json_values import plain
-from distinv.cli.options import Commands, add_json, run_on
+from distinv.cli.options import Commands, add_json, any_path, run_on
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import showing_progress
@@ -34,7 +33,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "data",
         metavar="DIR",
-        type=Path,
+        type=any_path,
         help="a server's data directory, a backup, an archive, or the file of an InventoryStore",
     )
     parser.add_argument(

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from distinv._util import platforms
 from distinv._util.hosts import format_address
+from distinv._util.paths import expand_home
 from distinv.cli.cluster.limits import add_limits, with_limits
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
@@ -48,7 +49,11 @@ def add_to(commands: Commands) -> None:
         "and stops.",
     )
     parser.add_argument(
-        "--data", metavar="DIR", required=True, help="directory for the server's persistent data"
+        "--data",
+        metavar="DIR",
+        type=expand_home,
+        required=True,
+        help="directory for the server's persistent data",
     )
     parser.add_argument("--name", help="server name (default: the last component of DIR)")
     parser.add_argument(

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import argparse
 import time
-from pathlib import Path
 
-from distinv.cli.options import Commands, add_json, count
+from distinv.cli.options import Commands, add_json, any_path, count
 from distinv.cli.output import say
 from distinv.cli.trials.tracebacks import tracebacks_on_error
 from distinv.errors import ConfigError
@@ -58,7 +57,7 @@ def add_to(commands: Commands) -> None:
     many.add_argument(
         "--record",
         metavar="FILE",
-        type=Path,
+        type=any_path,
         help="record progress in this file, and resume from it",
     )
     many.add_argument("--first", action="store_true", help="stop at the first failure")
@@ -76,7 +75,7 @@ def add_to(commands: Commands) -> None:
     one.add_argument(
         "--diagram",
         metavar="FILE.svg",
-        type=Path,
+        type=any_path,
         help="draw the servers, messages and leaders in this SVG file",
     )
     one.add_argument(

@@ -6,7 +6,6 @@ import argparse
 import sys
 from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from distinv._util import platforms
@@ -14,6 +13,7 @@ from distinv.cli.options import (
     Commands,
     add_backend,
     add_json,
+    any_path,
     checked_type,
     count,
     positive,
@@ -133,12 +133,15 @@ def add_to(commands: Commands) -> None:
         help="run each server in its own network namespace on a bridge; requires root",
     )
     parser.add_argument(
-        "--history", metavar="FILE", type=Path, help="write every call to this file as JSON lines"
+        "--history",
+        metavar="FILE",
+        type=any_path,
+        help="write every call to this file as JSON lines",
     )
     parser.add_argument(
         "--check",
         metavar="FILE",
-        type=Path,
+        type=any_path,
         help="check a recorded history without starting any servers",
     )
     add_json(parser)
