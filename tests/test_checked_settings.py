@@ -33,6 +33,7 @@ from distinv._util.settings import checked_flag, checked_safeguard
 from distinv.cli.main import make_parser
 from distinv.client.availability import ConnectionProblems
 from distinv.files.reviewing.saved_layouts import config_folder
+from distinv.runtime.verification import verify
 from distinv.testing import MemoryCluster
 from distinv.web import make_app
 
@@ -137,6 +138,7 @@ def test_servers_and_clients_name_an_invalid_setting(make: Any) -> None:
         ("plugins", object()),
         ("plugins", "mine"),
         ("seed", [1]),
+        ("key", 5),
         ("servers", 4747),
         ("servers", ("127.0.0.1", 4747)),
         ("servers", [("127.0.0.1", "http")]),
@@ -156,6 +158,9 @@ def test_servers_and_clients_name_an_invalid_setting(make: Any) -> None:
         (server, "bind", 4747),
         (server, "preempt", "perhaps"),
         (client, "tracer", True),
+        (InventoryStore, "path", None),
+        (InventoryStore, "clock", 5),
+        (InventoryStore, "limits", {"keys_max": 5}),
         (Network, "beacon_port", 70_000),
         (Network, "host", None),
         (Timing, "heartbeat_us", "50ms"),
@@ -193,6 +198,7 @@ def test_tilde_in_the_environment_is_the_home_directory(
     monkeypatch.setenv("DISTINV_KEY", "~/shop.key")
     monkeypatch.setenv("XDG_CONFIG_HOME", "~/settings")
     assert server()._plan.key_file == home / "shop.key"
+    assert client()._key == (home / "shop.key").read_bytes()
     assert config_folder() == home / "settings" / "distinv"
 
 
@@ -207,6 +213,23 @@ def test_data_dir_is_in_the_home_directory_unless_a_folder_named_tilde_has_the_d
     assert server(data_dir="~/node")._plan.data_dir == literal
     assert str(literal.resolve()) in caplog.text
     assert server(data_dir=Path("~/other"))._plan.data_dir == home / "other"
+
+
+def test_store_refuses_an_empty_path() -> None:
+    with pytest.raises(ConfigError, match="path is empty"):
+        InventoryStore("")
+
+
+def test_store_is_in_the_home_directory_unless_a_folder_named_tilde_has_it(home: Path) -> None:
+    Path("~").mkdir()
+    with InventoryStore("./~/old.db") as store:
+        store.put_item("MUG")
+    with InventoryStore("~/old.db") as store:
+        store.backup("~/new.db")
+    with InventoryStore("~/new.db") as store:
+        assert store.seq == 1
+    assert (home / "new.db").exists()
+    assert verify(Path("~/new.db")).seq == 1
 
 
 def test_expand_home_leaves_other_names_with_a_tilde() -> None:
@@ -268,6 +291,13 @@ async def test_async_with_on_a_blocking_class_says_what_to_use(make: Any) -> Non
             pass
     assert not isinstance(made, AbstractAsyncContextManager)
     assert not hasattr(made, "__aenter__")
+
+
+@pytest.mark.anyio
+async def test_async_with_on_a_store_says_what_to_use() -> None:
+    with InventoryStore() as store, pytest.raises(TypeError, match="use `with`"):
+        async with store:
+            pass
 
 
 def test_no_server_says_what_to_do() -> None:

@@ -12,6 +12,8 @@ from traceback import clear_frames
 from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar, TypeVarTuple
 
+from distinv._util.settings import check_type, checked_path
+from distinv._util.wrong_with import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
@@ -58,6 +60,7 @@ WATCH_WAIT_S = 1.0
 """Time that a watch waits for a change before it reports progress."""
 
 
+@refuses("async with", "use `with`, and call its methods without `await`")
 class InventoryStore(BlockingInventory):
     """An inventory in a local file, without servers or a network.
 
@@ -81,6 +84,7 @@ class InventoryStore(BlockingInventory):
             omitted one keeps its stored value.
 
     Raises:
+        ConfigError: `path` is empty, or an argument has the wrong type.
         StorageError: The file cannot be opened, is not an inventory store, has an unsupported
             version, or is already in use.
     """
@@ -95,8 +99,16 @@ class InventoryStore(BlockingInventory):
         clock: Callable[[], int] = system_clock_us,
         limits: Limits | None = None,
     ) -> None:
+        path = checked_path("path", path)
+        if not path:  # SQLite would use a temporary file, and delete it on closing.
+            raise ConfigError(
+                "the store's path is empty; pass a file name, or omit it for a store in memory"
+            )
+        check_type("clock", clock, Callable, "a function that returns microseconds since 1970")
+        if limits:
+            check_type("limits", limits, Limits, "a Limits object")
         try:
-            self._backend = StoreBackend(os.fspath(path), name, clock, limits)
+            self._backend = StoreBackend(path, name, clock, limits)
             self.machine: StateMachine = self._backend.machine
         except BaseException as error:
             # A notebook keeps the traceback, which must not keep a half-open store and its lock.
@@ -138,7 +150,7 @@ class InventoryStore(BlockingInventory):
             ConfigError: `path` exists, or its directory does not.
             StorageError: The store is damaged or closed, or the file cannot be written.
         """
-        return self._backend.backup(Path(path))
+        return self._backend.backup(Path(checked_path("path", path)))
 
     @property
     def seq(self) -> int:

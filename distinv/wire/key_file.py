@@ -11,6 +11,8 @@ import stat
 from codecs import BOM_UTF8, BOM_UTF16_LE
 from typing import TypeVar
 
+from distinv._util.paths import expand_home
+from distinv._util.settings import check_type
 from distinv.credentials import Credential, is_credential, read_credential
 from distinv.errors import ConfigError
 from distinv.wire.seal import KEY_BYTES, KeySeal
@@ -86,6 +88,7 @@ def load_secret(
         return value
     if isinstance(value, bytes):
         return _secret_from_bytes(value)
+    check_type("key", value, str | os.PathLike, "the path of a key file, or its content as bytes")
     if value == "":
         raise ConfigError("the key file name is empty; check --key and DISTINV_KEY")
     return _secret_from_file(value)
@@ -110,8 +113,8 @@ def key_from_bytes(value: bytes) -> bytes:
 
 def _secret_from_file(name: str | os.PathLike[str]) -> bytes | Credential:
     """Read a key or a credential from a file, and warn if other users could read it too."""
-    path = os.fspath(name)
-    require_path(os.fsdecode(path))
+    path = expand_home(os.fsdecode(name))
+    require_path(path)
     try:
         with open(path, "rb") as file:
             content = file.read(_FILE_BYTES_MAX)

@@ -11,6 +11,7 @@ from attrs import evolve, frozen
 
 from distinv._util.progress import report
 from distinv._util.scratch import remove_abandoned, scratch_dir
+from distinv._util.settings import checked_path
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.database.check import problems
@@ -79,6 +80,7 @@ def verify(path: Path) -> Verified:
         ConfigError: There is no store at `path`.
         StorageError: The store cannot be opened. This does not imply that it is damaged.
     """
+    path = Path(checked_path("path", path))
     remove_abandoned()  # This run may need no copy of its own.
     with reporting_os_errors(path):
         if path.is_file():
