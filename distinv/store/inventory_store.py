@@ -6,6 +6,7 @@ import logging
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from threading import Condition, RLock
 from traceback import clear_frames
@@ -181,8 +182,11 @@ class StoreBackend(Backend):
         self, path: str, name: str, clock: Callable[[], int], limits: Limits | None
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
-        self.machine = LocalMachine(path, limits, durable=True)
-        given, stored = given_limits(limits or LIMITS), self.machine.cluster_settings.limits
+        given = given_limits(limits or LIMITS)
+        if_new = ClusterSettings(NEWEST_PROTOCOL, changed((), given))
+        template = partial(LocalMachine.template, if_new)
+        self.machine = LocalMachine(path, limits, durable=True, template=template)
+        stored = self.machine.cluster_settings.limits
         if problem := ineffective_limits(given):
             logging.getLogger("distinv").warning(problem)
         self._cluster_settings = ClusterSettings(NEWEST_PROTOCOL, changed(stored, given))
@@ -442,7 +446,9 @@ class StoreBackend(Backend):
     def _append(self, *commands: LogCommand) -> Sequence[Applied]:
         machine = self.machine
         # A store has no peers to agree with, so its own settings take effect immediately.
-        if commands and machine.cluster_settings != self._cluster_settings:
+        # The first entry states them even in a copy of a template, so that the log stands alone.
+        is_first = not machine.position.index
+        if commands and (is_first or machine.cluster_settings != self._cluster_settings):
             if machine.seq and not machine.has_checksums:
                 machine.check_indexes()  # The new checksums would hide older damage.
             commands = (self._cluster_settings, *self._overrides, *commands)

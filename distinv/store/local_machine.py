@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from pathlib import Path
 
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.contents import Database
+from distinv.wire.batch import ClusterSettings
 
 
 class LocalMachine(StateMachine):
     """A state machine that commits every command, so that a copy of its store is complete."""
+
+    @staticmethod
+    @lru_cache(maxsize=8)
+    def template(settings: ClusterSettings) -> Database:
+        """Return an unused store with these settings, whose copies need no migration."""
+        machine = LocalMachine(durable=True)
+        machine._apply_settings(settings, index=0)
+        machine._changed = True
+        machine.flush()
+        return machine._database
 
     def check_in_place(self) -> None:
         with self._connection.guard():

@@ -57,7 +57,9 @@ class Shop(InventoryStore):
     def __init__(self, path: str = ":memory:", protocol: int = 3, **limits: int) -> None:
         self.now = Clock()
         self.limits = evolve(SMALL, **limits)
-        super().__init__(path, clock=self.now, limits=self.limits)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)
+            super().__init__(path, clock=self.now, limits=self.limits)
         self.use_protocol(protocol)
         self.requests = 0
         intercept(self, "query", self._counted)

@@ -34,7 +34,7 @@ from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
 from distinv.inventory.database.contents import RepeatedCommits, StoreState, write_state
 from distinv.inventory.database.damage import is_damage
-from distinv.inventory.database.schema import MEMORY, follow_protocol
+from distinv.inventory.database.schema import MEMORY, Template, follow_protocol
 from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
 from distinv.inventory.database.snapshot import load_snapshot
 from distinv.inventory.protocol.commands import (
@@ -123,9 +123,14 @@ class EntryApplier:
     """The part of `StateMachine` that changes the state."""
 
     def __init__(
-        self, path: str = MEMORY, limits: Limits | None = None, *, durable: bool = False
+        self,
+        path: str = MEMORY,
+        limits: Limits | None = None,
+        *,
+        durable: bool = False,
+        template: Template | None = None,
     ) -> None:
-        """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
+        """Open the store, or raise StorageError. For the options, see `schema.open_database`."""
         self.path = path
         self._configured = limits or LIMITS
         self._changed = False
@@ -151,7 +156,7 @@ class EntryApplier:
 
         The scrub waits too, because it would compete with the verifying thread for the GIL.
         """
-        self._connection = StoreConnection(path, durable=durable)
+        self._connection = StoreConnection(path, durable=durable, template=template)
         self._database = self._connection.database
         self._scrub = Scrub(self._database)
         self._is_durable = durable

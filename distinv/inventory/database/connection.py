@@ -20,7 +20,13 @@ from distinv.inventory.database.damage import (
     storage_error,
 )
 from distinv.inventory.database.file import StoreFile
-from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, WAL_PAGES_MAX, open_database
+from distinv.inventory.database.schema import (
+    MEMORY,
+    WAL_KEPT_BYTES,
+    WAL_PAGES_MAX,
+    Template,
+    open_database,
+)
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
 
 _WAL_FRAME_BYTES = 4_096 + 24
@@ -33,8 +39,8 @@ class StoreConnection:
 
     file: StoreFile | None = None
 
-    def __init__(self, path: str, *, durable: bool) -> None:
-        """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
+    def __init__(self, path: str, *, durable: bool, template: Template | None = None) -> None:
+        """Open the store, or raise StorageError. For the options, see `schema.open_database`."""
         self._path = path
         self.fatal_error: DistinvError | None = None
         """Error raised by every call once the store has failed or been closed."""
@@ -47,7 +53,7 @@ class StoreConnection:
         self.file = None if path == MEMORY else StoreFile(path)
         self._is_durable = durable
         try:
-            self.database = open_database(path, durable=durable)
+            self.database = open_database(path, durable=durable, template=template)
             if self.file is not None:
                 self.file.watch(self.database)
                 self._opened_version = self._data_version()

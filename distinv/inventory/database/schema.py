@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing
 from functools import cache
 from typing import NamedTuple
@@ -142,12 +143,17 @@ WAL_KEPT_BYTES = 64_000_000
 CACHE_KIB = 64_000
 
 
-def open_database(path: str, *, durable: bool) -> Database:
+Template = Callable[[], Database]
+"""A function that returns an unused store, which a new store copies."""
+
+
+def open_database(path: str, *, durable: bool, template: Template | None = None) -> Database:
     """Open or create a store's file, or create an empty store in memory.
 
     If `durable` is set, every commit survives a power failure. Otherwise, lost commits must be
-    replayed from a journal. Raises StorageError if the file is not a store or has an unsupported
-    version.
+    replayed from a journal. Without a `template`, a new store has the oldest schema, because its
+    log may begin with any protocol. Raises StorageError if the file is not a store or has an
+    unsupported version.
     """
     if sqlite3.sqlite_version_info < OLDEST_SQLITE:
         oldest = ".".join(map(str, OLDEST_SQLITE))
@@ -158,7 +164,7 @@ def open_database(path: str, *, durable: bool) -> Database:
     try:
         database = _in_memory() if path == MEMORY else _in_file(path)
         try:
-            _prepare(database, path, durable)
+            _prepare(database, path, durable, template)
         except BaseException:
             database.close()
             raise
@@ -167,9 +173,9 @@ def open_database(path: str, *, durable: bool) -> Database:
     return database
 
 
-def _prepare(database: Database, path: str, durable: bool) -> None:
+def _prepare(database: Database, path: str, durable: bool, template: Template | None) -> None:
     if path == MEMORY:
-        _template().backup(database)  # Copying is cheaper than creating the tables.
+        (template or _oldest_template)().backup(database)  # This is cheaper than creating tables.
         return
     version = _checked_version(database, path)
     database.execute("PRAGMA journal_mode = WAL")
@@ -179,11 +185,24 @@ def _prepare(database: Database, path: str, durable: bool) -> None:
     database.execute(f"PRAGMA journal_size_limit = {WAL_KEPT_BYTES}")
     database.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     if version == 0:
-        database.executescript(f"BEGIN; {_CREATE} COMMIT;")
+        _create(database, template)
     elif version < TABLES_VERSION:
         _upgrade(database)
     else:
         check_schema(database, path)
+
+
+def _create(database: Database, template: Template | None) -> None:
+    # SQLite cannot copy into an empty file to which another program has given another page size.
+    if template is not None and _page_size(template()) == _page_size(database):
+        template().backup(database)
+    else:
+        database.executescript(f"BEGIN; {_CREATE} COMMIT;")
+
+
+def _page_size(database: Database) -> int:
+    (size,) = database.execute("PRAGMA page_size").fetchone()
+    return int(size)
 
 
 def _upgrade(database: Database) -> None:
@@ -252,7 +271,7 @@ def _add_columns(database: Database, name: str) -> None:
         for column in _CHECK_COLUMNS:
             database.execute(f"ALTER TABLE {name} ADD COLUMN {column}")
         return
-    # Every new store comes here, and creating a table is several times faster than altering it.
+    # Every new server comes here, and creating a table is several times faster than altering it.
     select = (
         "SELECT sql FROM sqlite_master WHERE tbl_name = ? AND sql <> '' ORDER BY type <> 'table'"
     )
@@ -298,7 +317,7 @@ def _empty() -> Database:
 
 
 @cache
-def _template() -> Database:
+def _oldest_template() -> Database:
     """Return an empty in-memory store to copy from."""
     return _empty()
 
