@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from support import loopback_guard
 
-pytest_plugins = ["support.virtual_time"]
+pytest_plugins = ["support.sweeps", "support.virtual_time"]
 
 settings.register_profile(
     "same-every-time", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
@@ -79,22 +79,10 @@ def pytest_runtest_teardown() -> Generator[None, None, None]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--all",
-        action="store_true",
-        help="also run the slow tests: the browser, log services, old releases and sweeps",
-    )
-    parser.addoption(
         "--regenerate",
         action="store_true",
         help="overwrite the expected transcripts in tests/transcripts with the current output",
     )
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Run slow tests with `--all`, or if the command line names single tests."""
-    names_tests = all("::" in argument for argument in config.args)
-    if config.option.markexpr == "not slow" and (config.getoption("all") or names_tests):
-        config.option.markexpr = ""
 
 
 @pytest.hookimpl(optionalhook=True, wrapper=True)

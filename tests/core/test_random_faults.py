@@ -15,7 +15,7 @@ from random_faults import RandomFaults
 from support.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", sweep([*range(40), 345, 548], default=4))
+@pytest.mark.parametrize("seed", sweep(range(40), default=4, always=[19, 154, 345, 548]))
 def test_cluster_recovers_from_random_faults(seed: int) -> None:
     RandomFaults(seed).run()
 
