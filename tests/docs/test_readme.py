@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 import stat
 import subprocess
@@ -68,7 +69,7 @@ def test_readme_without_two_commands_is_rejected(text: str) -> None:
 
 def test_ci_reads_its_commands_from_the_readme() -> None:
     """`.ci/run` must run the README's commands, so it must not contain copies of them."""
-    script = (ROOT / ".ci" / "run").read_text("utf-8")
+    script = (ROOT / "noxfile.py").read_text("utf-8")
     for command in commands(TEXT).values():
         assert command.rpartition("/bin/")[2] not in script
     asked = subprocess.run(
@@ -78,6 +79,13 @@ def test_ci_reads_its_commands_from_the_readme() -> None:
         text=True,
     )
     assert asked.stdout == commands(TEXT)["test"] + "\n"
+
+
+def test_workflow_runs_the_commands_on_every_supported_python() -> None:
+    classified = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text("utf-8"))
+    workflow = (ROOT / ".github/workflows/ci.yml").read_text("utf-8")
+    assert re.findall(r'"(3\.\d+)"', workflow) == classified
+    assert f"Python {classified[0]} or later (tested up to {classified[-1]})" in TEXT
 
 
 def test_ci_script_is_executable() -> None:

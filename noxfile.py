@@ -1,0 +1,146 @@
+"""The stages of the checks. `.ci/run` installs nox and runs them in this order."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import nox
+
+ROOT = Path(__file__).parent
+PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
+SEEDS = 20
+FULL_SEEDS = 200
+
+nox.options.default_venv_backend = "uv|venv"
+nox.options.reuse_venv = "yes"
+nox.options.stop_on_first_error = True
+nox.options.error_on_missing_interpreters = True
+
+
+@nox.session(tags=["full"])
+def lint(session: nox.Session) -> None:
+    """Check lint, formatting and types."""
+    session.install("-e", ".[lint]")
+    session.run("tools/check", external=True)
+    # The other environments have no mypy, so they skip these tests.
+    session.run("pytest", "tests/test_public_names.py", "-k", "mypy")
+
+
+@nox.session(tags=["full"])
+def docs(session: nox.Session) -> None:
+    """Build the manual. Warnings are errors."""
+    session.install("-e", ".[docs]")
+    session.run("sphinx-build", "-W", "--keep-going", "-q", "-E", "docs", session.create_tmp())
+
+
+@nox.session(tags=["full"])
+def coverage(session: nox.Session) -> None:
+    """Check that the tests of the core and the wire cover every branch."""
+    session.install("-e", ".[test]")
+    paths = ["tests/core", "tests/wire", "tests/transcripts"]
+    # No branch may depend on the random tests, or on the commit's sample.
+    random_tests = ["test_random_faults.py", "test_bootstrap_schedules.py"]
+    ignored = [f"--ignore=tests/core/{name}" for name in random_tests]
+    session.run("coverage", "run", "-m", "pytest", "--sample=all", *paths, *ignored)
+    session.run("coverage", "report", "--fail-under=100", "--skip-covered")
+
+
+@nox.session(tags=["full"])
+def readme(session: nox.Session) -> None:
+    """Run the README's two commands in a fresh copy of the tree."""
+    with TemporaryDirectory(prefix="distinv-readme-") as copy, session.chdir(copy):
+        _copy_tree(Path(copy))
+        for name in "demo", "test":
+            command = _output(sys.executable, "tests/docs/readme.py", "README.md", name)
+            # tests/releases takes the earlier releases from the repository's history.
+            session.run("bash", "-c", command, env={"DISTINV_REPOSITORY": str(ROOT)}, external=True)
+
+
+@nox.session
+def slow(session: nox.Session) -> None:
+    """Run the slow tests, with a sample of each sweep."""
+    _run_with_programs(session, "-m", "slow")
+
+
+@nox.session(name="every-case", default=False, tags=["full"])
+def every_case(session: nox.Session) -> None:
+    """Run every case of every test."""
+    _run_with_programs(session, "--all")
+
+
+@nox.session
+def simulate(session: nox.Session) -> None:
+    """Simulate clusters on a few seeds that follow from the commit."""
+    _simulate(session, SEEDS)
+
+
+@nox.session(name="simulate-more", default=False, tags=["full"])
+def simulate_more(session: nox.Session) -> None:
+    """Simulate clusters on ten times as many seeds."""
+    _simulate(session, FULL_SEEDS)
+
+
+@nox.session(python=PYTHONS[0], default=False, tags=["full"])
+def oldest(session: nox.Session) -> None:
+    """Run the default suite on the oldest Python, with the oldest dependencies."""
+    constraints = Path(session.create_tmp(), "oldest.txt")
+    constraints.write_text(_output(sys.executable, "tools/lower_bounds.py", "pyproject.toml"))
+    session.install("--constraint", str(constraints), "-e", ".[test]")
+    session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
+
+
+@nox.session(python=PYTHONS[-1], default=False, tags=["full"])
+def newest(session: nox.Session) -> None:
+    """Run the default suite on the newest Python, which is downloaded unless it is on the PATH."""
+    session.install("-e", ".[test]")
+    session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
+
+
+@nox.session(default=False)
+def affected(session: nox.Session) -> None:
+    """Run the default tests that execute code which has changed since their last run."""
+    session.install("-e", ".[test]", "pytest-testmon>=2.2")
+    # With the commit's sample, each commit would bring cases that testmon has not seen.
+    options = ["--testmon-forceselect", "--sample=affected", "-n", "auto"]
+    no_tests = 5
+    session.run("python", "-m", "pytest", *options, *session.posargs, success_codes=[0, no_tests])
+
+
+def _run_with_programs(session: nox.Session, *options: str) -> None:
+    session.install("-e", ".[test]", "-r", "examples/oscar_shop/requirements.txt", "pip")
+    programs = session.cache_dir.absolute() / "programs"
+    session.env["PATH"] = f"{os.environ['PATH']}:{programs}/usr/bin:{programs}/usr/sbin"
+    session.run(".ci/install-programs", str(programs), external=True)
+    options += ("-p", "no:faker", "-n", "auto", "--durations=20")
+    session.run("python", "-m", "pytest", *options, *session.posargs)
+
+
+def _simulate(session: nox.Session, count: int) -> None:
+    session.install("-e", ".")
+    first = int(_output("git", "rev-parse", "HEAD")[:10], 16) * FULL_SEEDS
+    command = ["distinv", "simulate", "--seeds", f"{first}:{first + count}"]
+    for settings in [], ["--set", "shared_log=True"]:
+        report = str(session.run(*command, *settings, silent=True, success_codes=[0, 1]))
+        print(report)
+        # A new seed most likely finds an old bug, which should not block an unrelated change.
+        if not re.search(rf"^{count} schedules, [01] failed", report, re.MULTILINE):
+            session.error("at least two seeds fail, or there is no result")
+
+
+def _copy_tree(target: Path) -> None:
+    """Copy the files that git tracks or would track."""
+    names = _output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    for name in names.split("\0"):
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
+
+
+def _output(*command: str) -> str:
+    return subprocess.check_output(command, cwd=ROOT, text=True).strip()
