@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -125,7 +126,8 @@ def test_settings_given_as_text_are_converted() -> None:
 
 def test_unusual_settings_that_work_stay_valid() -> None:
     assert Timing(evict_after_us=math.inf).evict_after_us == math.inf
-    assert Network(group_host=None) == Network()
+    assert Network(group_host=None, faults=None) == Network()
+    assert make_app(create_autospec(InventoryClient, instance=True))
     assert server(data_dir="")._plan.data_dir == Path()
     assert server(servers=[["127.0.0.1", "80"]], seed="a")._plan.servers == (("127.0.0.1", 80),)
 
@@ -298,6 +300,21 @@ async def test_async_with_on_a_store_says_what_to_use() -> None:
     with InventoryStore() as store, pytest.raises(TypeError, match="use `with`"):
         async with store:
             pass
+
+
+@pytest.mark.anyio
+async def test_mixin_can_add_the_other_with_statement() -> None:
+    class Store(InventoryStore, AbstractAsyncContextManager):
+        async def __aexit__(self, *error: object) -> None:
+            self.close()
+
+    async with Store() as store:
+        assert store.seq == 0
+
+
+def test_store_refuses_a_clock_that_returns_seconds() -> None:
+    with InventoryStore(clock=lambda: 1.5) as store, pytest.raises(ConfigError, match="clock"):
+        store.put_item("MUG")
 
 
 def test_no_server_says_what_to_do() -> None:

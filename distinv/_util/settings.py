@@ -141,6 +141,8 @@ def _checked_like(default: object, name: str, value: object) -> object:
         return checked_number(name, value)
     if default == "" and not value:
         return ""
+    if value is None and attrs.has(kind):
+        return default
     if kind is str or attrs.has(kind):
         check_type(name, value, kind, f"a {kind.__name__}")
     return value

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from contextlib import suppress
+from typing import Any, TypeVar
 
 _Class = TypeVar("_Class", bound=type)
 
@@ -26,12 +27,16 @@ class WrongWithStatement(TypeError, AttributeError):
 def refuses(statement: str, advice: str) -> Callable[[_Class], _Class]:
     """Return a class decorator that adds advice to the error of "with" or "async with"."""
 
-    def refuse(self: object) -> NoReturn:
-        name = type(self).__name__
-        raise WrongWithStatement(f"this {name} does not support `{statement}`; {advice}")
+    method = _FIRST_LOOKUP[statement]
 
     def decorate(cls: _Class) -> _Class:
-        setattr(cls, _FIRST_LOOKUP[statement], property(refuse))
+        def look_up(self: Any) -> Any:
+            with suppress(AttributeError):
+                return getattr(super(cls, self), method)  # A mixin may support the statement.
+            name = type(self).__name__
+            raise WrongWithStatement(f"this {name} does not support `{statement}`; {advice}")
+
+        setattr(cls, method, property(look_up))
         return cls
 
     return decorate

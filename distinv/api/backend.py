@@ -158,6 +158,6 @@ def backend_of(inventory: _HasBackend[B_co]) -> B_co:
 
 
 def check_inventory(client: object) -> None:
-    """Raise ConfigError for a `client` argument that has no backend, such as a cluster's name."""
-    if not hasattr(client, "_backend"):
+    """Raise ConfigError for a `client` argument that is no inventory, such as a cluster's name."""
+    if not (hasattr(client, "_backend") or hasattr(client, "list_levels")):  # A mock has only this.
         raise ConfigError(f"client must be an InventoryClient, not {type(client).__name__}")

@@ -119,8 +119,9 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
         if isinstance(decoded, queries.Failure):
             if _is_unknown_to_server(self.query, decoded):
                 raise VersionMismatch(UPGRADE_SERVERS)
-            error = class_of(decoded.code)(decoded.message)
-            raise with_reason(error, decoded.reason, decoded.values)
+            # In a variable, the error would form a cycle that keeps a dropped store open.
+            kind = class_of(decoded.code)
+            raise with_reason(kind(decoded.message), decoded.reason, decoded.values)
         try:
             return self.read(decoded)
         except (AttributeError, IndexError, KeyError, TypeError, ValueError, OverflowError):

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from distinv._util.clock import is_mocked, slept_us
 from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
+from distinv.errors import ConfigError
 
 _STEP_US = 24 * 3_600 * SECOND
 """Maximum elapsed time that is counted for a single forward jump of a custom clock."""
@@ -67,6 +68,8 @@ def _given_clock(clock: Callable[[], int]) -> Callable[[], Reading]:
     def read() -> Reading:
         nonlocal before_us, passed_us
         wall_us = clock()
+        if isinstance(wall_us, float):
+            raise ConfigError("clock must return whole microseconds, as time_ns() // 1000 does")
         if before_us is not None:
             passed_us += min(max(0, wall_us - before_us), _STEP_US)
         before_us = wall_us

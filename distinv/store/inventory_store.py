@@ -27,6 +27,7 @@ from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.database import inherited
 from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.file import sharing_advice
 from distinv.inventory.database.schema import MEMORY
@@ -183,8 +184,9 @@ class StoreBackend(Backend):
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
         given = given_limits(limits or LIMITS)
-        if_new = ClusterSettings(NEWEST_PROTOCOL, changed((), given))
-        template = partial(LocalMachine.template, if_new)
+        template = None
+        if not given:  # Other limits are stored only with a command.
+            template = partial(LocalMachine.template, ClusterSettings(NEWEST_PROTOCOL, ()))
         self.machine = LocalMachine(path, limits, durable=True, template=template)
         stored = self.machine.cluster_settings.limits
         if problem := ineffective_limits(given):
@@ -216,6 +218,8 @@ class StoreBackend(Backend):
     def close(self) -> None:
         if self._is_forked_child:
             self.machine.abandon()
+            if not self._is_running:
+                inherited.close_if_idle(self.machine.path)
             return
         with self._copying, self._lock:
             try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 
 from distinv.inventory.apply.machine import StateMachine
@@ -14,7 +14,7 @@ class LocalMachine(StateMachine):
     """A state machine that commits every command, so that a copy of its store is complete."""
 
     @staticmethod
-    @lru_cache(maxsize=8)
+    @cache
     def template(settings: ClusterSettings) -> Database:
         """Return an unused store with these settings, whose copies need no migration."""
         machine = LocalMachine(durable=True)

@@ -204,7 +204,8 @@ def explain_bind_error(host: str, port: int, medium: str, error: OSError) -> str
     if error.errno == errno.EADDRINUSE:
         return (
             f"port {port}/{medium} of {host} is in use: stop the program that uses it, choose "
-            "another port, or omit the port to get a free one"
+            "another port, or omit the port to get a free one. A worker that was forked while a "
+            "server was running keeps that server's port"
         )
     if ":" in host and not ipv6_interfaces():
         return f"cannot bind {host}, because this machine has no IPv6: use an IPv4 address"

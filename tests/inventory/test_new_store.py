@@ -5,15 +5,16 @@ from __future__ import annotations
 import sqlite3
 from contextlib import closing
 
-import pytest
-
 from distinv import InventoryStore
 from distinv.config import Limits
 from distinv.inventory.database import schema
+from distinv.store.local_machine import LocalMachine
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
-def rows_after_a_sale(path, limits=None):
-    with InventoryStore(path, clock=lambda: 10**15, limits=limits) as store:
+def rows_after_a_sale(path):
+    with InventoryStore(path, clock=lambda: 10**15) as store:
         store.put_item("MUG")
         store.receive({"MUG": 2}, idempotency_key="delivery")
         store.ship({"MUG": 1}, reference="order")
@@ -21,11 +22,24 @@ def rows_after_a_sale(path, limits=None):
         return [*database.iterdump(), *database.execute("PRAGMA user_version")]
 
 
-@pytest.mark.parametrize("limits", [None, Limits(keys_kept_us=10**9)])
-def test_copy_of_the_template_equals_a_migrated_store(tmp_path, limits):
+def test_copy_of_the_template_equals_a_migrated_store(tmp_path):
     schema.open_database(str(tmp_path / "migrated"), durable=True).close()
-    migrated = rows_after_a_sale(tmp_path / "migrated", limits)
-    assert rows_after_a_sale(tmp_path / "copy", limits) == migrated
+    assert rows_after_a_sale(tmp_path / "copy") == rows_after_a_sale(tmp_path / "migrated")
+
+
+def test_limits_are_not_stored_without_a_command(tmp_path):
+    InventoryStore(tmp_path / "store", limits=Limits(locations_max=2)).close()
+    with InventoryStore(tmp_path / "store") as store:
+        assert store.machine.limits == Limits()
+
+
+def test_no_statement_runs_on_the_template_that_all_threads_share(tmp_path):
+    statements = []
+    template = LocalMachine.template(ClusterSettings(NEWEST_PROTOCOL, ()))
+    template.set_trace_callback(statements.append)
+    InventoryStore(tmp_path / "store").close()
+    template.set_trace_callback(None)
+    assert statements == []
 
 
 def test_only_the_template_is_migrated(tmp_path, monkeypatch):

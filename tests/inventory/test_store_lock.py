@@ -11,7 +11,7 @@ from textwrap import dedent
 
 import pytest
 
-from distinv import InsufficientStock, InventoryStore, StorageError
+from distinv import InsufficientStock, InventoryStore, StorageError, UnknownItem
 
 _PRELUDE = """
 import os, sys
@@ -57,6 +57,8 @@ def test_dropped_store_is_closed_without_a_collection(path: Path) -> None:
     try:
         store = InventoryStore(path)
         store.put_item("A")
+        with pytest.raises(UnknownItem):
+            store.available("B")
         with pytest.raises(InsufficientStock):
             store.ship({"A": 1})
         del store
@@ -169,6 +171,21 @@ def test_forked_child_leaves_the_directory_lock_to_its_parent(path: Path) -> Non
     fork(check_no_copy)()
     """
     assert "this process" in run_with_forks(path, program)
+
+
+def test_daemon_can_reopen_a_store_after_closing_all_descriptors(path: Path) -> None:
+    program = """
+    def daemon():
+        store.close()
+        os.closerange(3, 256)
+        with open("log", "w"), InventoryStore("store.db") as reopened:
+            reopened.ship({"A": 1})
+            print(reopened.available("A"))
+    finish = fork(daemon)
+    store.close()
+    finish()
+    """
+    assert run_with_forks(path, program) == "9\n"
 
 
 def test_leftover_cursor_does_not_keep_the_transaction_of_a_closed_store(path: Path) -> None:

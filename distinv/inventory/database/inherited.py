@@ -54,6 +54,16 @@ def close_before_opening(path: str) -> None:
             del _origins[database]
 
 
+def close_if_idle(path: str) -> None:
+    """Close the inherited connections to a store, unless that would roll back a transaction.
+
+    A daemon goes on to close all descriptors, so a later attempt would close other files.
+    """
+    with suppress(OSError, sqlite3.Error):
+        if not any(database.in_transaction for database in _inherited()):
+            close_before_opening(path)
+
+
 def _inherited() -> dict[sqlite3.Connection, os.stat_result]:
     process = process_key()
     origins = _origins.copy()  # Other threads may open and close stores.

@@ -194,10 +194,16 @@ def _prepare(database: Database, path: str, durable: bool, template: Template | 
 
 def _create(database: Database, template: Template | None) -> None:
     # SQLite cannot copy into an empty file to which another program has given another page size.
-    if template is not None and _page_size(template()) == _page_size(database):
+    if template is not None and _page_size(database) == _default_page_size():
         template().backup(database)
     else:
         database.executescript(f"BEGIN; {_CREATE} COMMIT;")
+
+
+@cache
+def _default_page_size() -> int:
+    with closing(_in_memory()) as database:  # Threads cannot share a statement on the template.
+        return _page_size(database)
 
 
 def _page_size(database: Database) -> int:
