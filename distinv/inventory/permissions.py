@@ -21,6 +21,7 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.declarations import (
     ItemEntry,
     LocationEntry,
+    NewestReservation,
     NewStocktake,
     OfCommand,
     OfReservation,
@@ -29,6 +30,7 @@ from distinv.inventory.protocol.declarations import (
     Target,
 )
 from distinv.inventory.protocol.history import Record, is_sale, takes_back
+from distinv.inventory.protocol.kinds import RESERVING
 from distinv.inventory.protocol.queries import Query, ResolveQuery
 from distinv.inventory.protocol.reasons import as_booked
 from distinv.inventory.state.tables import Tables
@@ -68,13 +70,22 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
 
     `seq` is the seq of the last applied command.
     """
+    has_reserved = False
+    highest_id = 0
     for operation in command.operations:
         if isinstance(operation, Archive):
             return (
                 f"{claims.name} may not archive the history of all locations: its credential is "
                 f"limited to {', '.join(claims.locations)}; use one without locations"
             )
+        if operation.kind in RESERVING:
+            has_reserved = True
         for target in operation.touches():
+            if isinstance(target, OfReservation):
+                highest_id = max(highest_id, target.id)
+            elif isinstance(target, NewestReservation) and highest_id and not has_reserved:
+                # The earlier operation may have needed only some of the reservation's locations.
+                target = OfReservation(highest_id)
             for location in _locations(target, tables, seq):
                 if location not in claims.locations:
                     return _wrong_location(claims, location, hasattr(operation, "location"))
@@ -122,6 +133,8 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
             return locations
         case OfReservation():
             return _locations_of_reservation(target.id, tables)
+        case NewestReservation():
+            return ()  # The operation that creates the reservation names its locations.
         case OfStocktake():
             count = tables.counts.get(target.id)
             return (None if count is None else count.location,)

@@ -15,8 +15,10 @@ from msgspec.structs import replace
 from distinv.errors import InvalidRequest, InvalidSku, UnknownReservation
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import declarations as d
+from distinv.inventory.protocol.kinds import RESERVING as RESERVING
 from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, owner_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 
 PARTITIONS_MAX = 64
 """Maximum number of partitions.
@@ -29,8 +31,6 @@ NO_STOCKTAKES = (
     "a stocktake covers a single partition; select one with .partition(sku) or .partitions, or "
     "pass --cluster NAME-1 on the command line"
 )
-RESERVING = (c.Kind.RESERVE, c.Kind.BACKORDER)
-"""The kinds of operations that create a reservation."""
 
 _IDS = 10**12
 """Multiplier for global reservation ids. For example, reservation 7 of partition 2 has the id
@@ -84,6 +84,9 @@ def split(
     for index, operation in enumerate(operations):
         if index in reversed_in:
             shares = {reversed_in[index]: operation}
+        elif parts and isinstance(operation, c.SetMemo) and operation.reservation is None:
+            # Follow the earlier operations. If they span partitions, the command is rejected.
+            shares = {min(parts): operation}
         else:
             shares = _split_operation(operation, count)
         for number, share in shares.items():
@@ -94,7 +97,7 @@ def split(
 def partitions_of(target: d.Target, count: int) -> Sequence[int]:
     """Return the partitions that store the target of an operation.
 
-    Raises InvalidRequest if the target is a stocktake or a seq.
+    Raises InvalidRequest if the target is a stocktake, a seq or a reservation without an id.
     """
     match target:
         case d.Stock() | d.ItemEntry():
@@ -104,6 +107,8 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
         case d.OfReservation():
             number, _ = local_id(target.id, count)
             return (number,)
+        case d.NewestReservation():
+            raise error_of(Reason.MEMO_WITHOUT_RESERVATION)
         case d.OfStocktake() | d.NewStocktake():
             raise InvalidRequest(NO_STOCKTAKES)
         case d.OfCommand():

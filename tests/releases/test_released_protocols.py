@@ -28,7 +28,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = set()
+UNRELEASED: set[str] = {"outcomes.ReservationRow.memo"}
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {

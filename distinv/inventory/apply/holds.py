@@ -45,6 +45,7 @@ from distinv.inventory.protocol.commands import (
     ReleaseIfHeld,
     ReleaseLines,
     Reserve,
+    SetMemo,
 )
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import (
@@ -127,19 +128,46 @@ def _amend(transaction: Transaction, operation: Amend) -> None:
     else:
         check_for_sale(increases)
     _check_room(transaction, len(lines) - len(row.lines))
-    _check_can_end(transaction, lines, row.fulfilled)
+    _check_can_end(transaction, lines, row.fulfilled, row.memo)
     shifts = _shifts(transaction, changes, row.state, withheld=+1)
     row = _change(transaction, row, lines=lines)
     transaction.record(operation.kind, operation.about, shifts, row)
 
 
-def _check_can_end(transaction: Transaction, lines: Quantities, fulfilled: Quantities) -> None:
+@applies(SetMemo)
+def _set_memo(transaction: Transaction, operation: SetMemo) -> None:
+    number = operation.reservation
+    if number is None:
+        number = _newest_changed(transaction)
+    row = _open(transaction, number)
+    if row.state == State.HELD:  # Expiries and stocktakes end many of these in one ledger row.
+        raise OperationRejected(Reason.MEMO_WHILE_HELD, row.id)
+    if len(operation.memo) > len(row.memo):
+        grown = msgspec.structs.replace(row, memo=operation.memo)
+        _check_room(transaction, grown.weight - row.weight)
+        _check_can_end(transaction, row.lines, row.fulfilled, operation.memo)
+    row = _change(transaction, row, memo=operation.memo)
+    transaction.record(operation.kind, operation.about, subject=row)
+
+
+def _newest_changed(transaction: Transaction) -> int:
+    """Return the newest reservation's id. Reject a command that has not created or changed it."""
+    rows = transaction.tables.reservations.rows
+    row = rows.get(rows.last)
+    if row is None or row.version != transaction.seq:
+        raise OperationRejected(Reason.MEMO_WITHOUT_RESERVATION)
+    return row.id
+
+
+def _check_can_end(
+    transaction: Transaction, lines: Quantities, fulfilled: Quantities, memo: bytes
+) -> None:
     """Reject a reservation whose last ledger row might not fit, because ending it cannot fail."""
     limits = transaction.limits
     levels = list(amounts_of(lines) | amounts_of(fulfilled))
     if len(levels) > limits.lines_per_command:
         raise OperationRejected(Reason.TOO_MANY_LINES, limits.lines_per_command, len(levels))
-    if len(msgspec.msgpack.encode(levels)) > limits.effects_bytes // 2:
+    if len(msgspec.msgpack.encode(levels)) + len(memo) > limits.effects_bytes // 2:
         raise OperationRejected(Reason.TOO_MUCH_WORK)
 
 

@@ -27,6 +27,7 @@ from distinv.inventory.protocol.outcomes import (
     ReservationRow,
     ShortageRow,
     Shortages,
+    without_empty_memo,
 )
 from distinv.inventory.protocol.rejections import Reason, Value
 from distinv.inventory.state.cells import ItemCell, LevelCell, LocationCell
@@ -122,8 +123,13 @@ class Transaction(msgspec.Struct):
         rows: Sequence[object] = (item, location) if subject is None else (item, location, subject)
         if self.protocol < Since.ORDERS:  # Older servers must store the same bytes.
             rows = in_protocol_2(rows)
+        elif isinstance(subject, ReservationRow):
+            rows = (item, location, without_empty_memo(subject))
         self.effects.append((kind, about, lines, *rows))
-        if isinstance(subject, ReservationRow | CountRow):
+        if isinstance(subject, ReservationRow):
+            self.subjects.append(subject)
+            self.weight += subject.weight
+        elif isinstance(subject, CountRow):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
 

@@ -14,6 +14,7 @@ import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
+from distinv.inventory.protocol.outcomes import without_empty_memo
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -151,7 +152,8 @@ class OpeningRows(MutableMapping[K, V]):
         """Write the changes in the open transaction."""
         bodies: _Bodies = {}
         for key, value in self._used.items():
-            bodies[balance_key(self._kind, key)] = None if value is None else _encode(value)
+            body = None if value is None else _encode(without_empty_memo(value))
+            bodies[balance_key(self._kind, key)] = body
         self._stage.put(bodies)
 
 

@@ -61,6 +61,10 @@ class OfReservation(msgspec.Struct, frozen=True):
     """If set, the stock changes only at these locations."""
 
 
+class NewestReservation(msgspec.Struct, frozen=True):
+    """The newest reservation, which an earlier operation of the command has created or changed."""
+
+
 class OfStocktake(msgspec.Struct, frozen=True):
     """Target that covers all stock at the location of an existing stocktake."""
 
@@ -82,7 +86,14 @@ class OfCommand(msgspec.Struct, frozen=True):
 
 
 Target: TypeAlias = (
-    Stock | ItemEntry | LocationEntry | OfReservation | OfStocktake | NewStocktake | OfCommand
+    Stock
+    | ItemEntry
+    | LocationEntry
+    | OfReservation
+    | NewestReservation
+    | OfStocktake
+    | NewStocktake
+    | OfCommand
 )
 
 

@@ -50,6 +50,10 @@ class Kind(IntEnum):
     REMOVE_FROM_COUNT = 32
 
 
+RESERVING = (Kind.RESERVE, Kind.BACKORDER)
+"""The kinds of operations that create a reservation."""
+
+
 class Role(Enum):
     """The treatment that a kind of stock movement needs, besides being applied."""
 

@@ -8,7 +8,7 @@ reservation has the same form everywhere. All structs are encoded as MessagePack
 # each import.
 from collections.abc import Callable
 from enum import IntEnum
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -85,6 +85,29 @@ class ReservationRow(ArrayStruct, frozen=True, tag=1, gc=False):
     """The lines that were shipped in parts. It stays empty if all `lines` are shipped at once."""
     at_most: int | None = None
     """The cap of a backorder, which also applies when it is amended."""
+    memo: bytes = b""
+    """Opaque bytes that a client keeps with the reservation. See `without_empty_memo`."""
+
+    @property
+    def weight(self) -> int:
+        """The size in lines, including the memo, for the limits on memory and work."""
+        return len(self.lines) + len(self.memo) // _MEMO_BYTES_PER_LINE
+
+
+_MEMO_BYTES_PER_LINE = 256
+"""A line can take more than this, both in memory and in the ledger."""
+_RESERVATION_TAG = ReservationRow.__struct_config__.tag
+
+
+def without_empty_memo(value: object) -> Any:
+    """Return the form in which to encode a value that may be a `ReservationRow`.
+
+    A row without a memo omits that field. Servers before protocol 7 must store the same bytes, and
+    their clients decode an unknown field slowly.
+    """
+    if type(value) is not ReservationRow or value.memo:
+        return value
+    return (_RESERVATION_TAG, *msgspec.structs.astuple(value)[:-1])
 
 
 class CountLineRow(ArrayStruct, frozen=True):
@@ -254,20 +277,23 @@ _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(Recorded)
 
 
-def encode_outcome(outcome: Outcome) -> bytes:
+def encode_outcome(outcome: Recorded) -> bytes:
+    if type(outcome) is Accepted and outcome.reservations:
+        rows = tuple(map(without_empty_memo, outcome.reservations))
+        outcome = msgspec.structs.replace(outcome, reservations=rows)
     return _encode(outcome)
 
 
 def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
     """Encode an outcome, leaving out details if it would exceed `most_bytes`."""
-    data = _encode(outcome)
+    data = encode_outcome(outcome)
     if len(data) <= most_bytes or isinstance(outcome, Cancelled | Trimmed):
         return data
     if isinstance(outcome, TextRejection | CodedRejection):
         return _encode(Trimmed(outcome.seq, outcome.time_us, outcome.code))
     if outcome.reservations or outcome.counts:
         # A method cannot return without these rows. They fit a message, as their ledger row does.
-        return _encode(msgspec.structs.replace(outcome, levels=()))
+        return encode_outcome(msgspec.structs.replace(outcome, levels=()))
     return _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
 
 

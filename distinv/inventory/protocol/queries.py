@@ -34,6 +34,7 @@ from distinv.inventory.protocol.outcomes import (
     ReservationRow,
     State,
     ThresholdRow,
+    without_empty_memo,
 )
 from distinv.inventory.protocol.rejections import Reason, Value
 from distinv.inventory.protocol.rules import (
@@ -705,9 +706,16 @@ QueryResult: TypeAlias = (
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode
-encode_query_result: Callable[[QueryResult], bytes] = msgspec.msgpack.Encoder().encode
+_encode = msgspec.msgpack.Encoder().encode
 _query_decoder = msgspec.msgpack.Decoder(Query)
 _result_decoder = msgspec.msgpack.Decoder(QueryResult)
+
+
+def encode_query_result(result: QueryResult) -> bytes:
+    if type(result) is Reservations:
+        rows = tuple(map(without_empty_memo, result.reservations))
+        result = msgspec.structs.replace(result, reservations=rows)
+    return _encode(result)
 
 
 def decode_query_result(data: bytes) -> QueryResult:

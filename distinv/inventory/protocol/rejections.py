@@ -338,6 +338,15 @@ class Reason(IntEnum):
         "{!r} belongs to partition {}, so create it there. If this cluster is no longer a "
         "partition, delete the item 'distinv:partition'.",
     )
+    # Added in protocol 7.
+    MEMO_BYTES = 108, InvalidRequest, "A reservation's memo must be at most {} bytes."
+    MEMO_WHILE_HELD = 109, Rejected, "Reservation {} is held. Commit it before setting its memo."
+    MEMO_WITHOUT_RESERVATION = (
+        110,
+        InvalidRequest,
+        "The command has not created or changed the newest reservation. Pass the id of the "
+        "reservation that gets the memo.",
+    )
 
 
 SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW

@@ -307,6 +307,7 @@ class ReservationPager:
             if self._matches(row, skus) and not self._horizon.covers(row):
                 listed.append(row)
                 self._room_bytes -= 100 + sum(4 * len(sku) + 20 for sku in skus)  # An estimate.
+                self._room_bytes -= len(row.memo)
             is_full = len(listed) == self._query.limit or self._room_bytes <= 0
             if is_full or count == self._rows_left:
                 return Reservations(seq, tuple(listed), row.id)

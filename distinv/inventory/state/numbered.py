@@ -15,7 +15,7 @@ from msgspec.structs import astuple
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.table import Row, Table
 from distinv.inventory.protocol.compatibility import PROTOCOL_2_FIELDS, in_protocol_2
-from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
+from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, without_empty_memo
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NO_HORIZON
 
@@ -31,14 +31,14 @@ _MISSING = {
 def encode_row(row: ReservationRow | CountRow) -> bytes:
     """Return the stored form of a row.
 
-    The fields of protocol 3 are omitted if none is used. Servers of earlier releases therefore
+    The fields of later protocols are omitted if none is used. Servers of earlier releases therefore
     store the same bytes, and compute the same state digest.
     """
     if isinstance(row, CountRow):
         is_new = any(line.seq or line.superseded for line in row.lines)
         return _encode(row if is_new else in_protocol_2(row))
-    if row.fulfilled or row.at_most is not None:
-        return _encode(row)
+    if row.fulfilled or row.at_most is not None or row.memo:
+        return _encode(without_empty_memo(row))
     return _encode((row.__struct_config__.tag, *astuple(row)[: PROTOCOL_2_FIELDS[ReservationRow]]))
 
 

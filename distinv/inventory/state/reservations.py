@@ -24,8 +24,8 @@ class ReservationTable:
         self.deadlines: list[tuple[int, int]] = []
         """Heap of (deadline, id) for every held reservation. It may also contain stale entries."""
         self._collect()
-        self.lines = sum(len(row.lines) for row in self.rows.live.values())
-        """Total number of lines in open reservations."""
+        self.lines = sum(row.weight for row in self.rows.live.values())
+        """Total number of lines in open reservations, including the weight of their memos."""
         self.repeated: RepeatedCommits | None = None
         """None before protocol 4."""
 
@@ -49,10 +49,10 @@ class ReservationTable:
     def put(self, row: ReservationRow) -> None:
         """Insert or replace a reservation."""
         if (before := self.rows.live.get(row.id)) is not None:
-            self.lines -= len(before.lines)
+            self.lines -= before.weight
         self.rows.put(row)
         if row.id in self.rows.live:
-            self.lines += len(row.lines)
+            self.lines += row.weight
         if row.state == State.HELD:
             heappush(self.deadlines, (row.deadline_us, row.id))
             if len(self.deadlines) > 2 * len(self.rows.live) + _SLACK:
@@ -63,7 +63,7 @@ class ReservationTable:
         if row is not None:
             self.put(row)
         else:
-            self.lines -= len(self.rows.live[number].lines)
+            self.lines -= self.rows.live[number].weight
         self.rows.restore(number, row, last)
 
     def first(self) -> ReservationRow | None:

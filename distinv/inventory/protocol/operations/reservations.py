@@ -9,6 +9,7 @@ from distinv.inventory.protocol.declarations import (
     BaseOperation,
     ItemEntry,
     Metadata,
+    NewestReservation,
     OfReservation,
     Stock,
     Target,
@@ -24,6 +25,9 @@ from distinv.inventory.protocol.rules import (
     check_quantity,
     check_version,
 )
+
+MEMO_BYTES = 32 << 10
+"""Maximum size of a memo. The ledger repeats a memo with every change of its reservation."""
 
 
 @operation(
@@ -234,6 +238,27 @@ class FulfillLines(BaseOperation, frozen=True, tag=26):
 
     def touches(self) -> Sequence[Target]:
         return [_part_of(self.reservation, self.lines)]
+
+
+@operation(since=7, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED)
+class SetMemo(BaseOperation, frozen=True, tag=35):
+    """Replace the memo of a committed or waiting reservation."""
+
+    reservation: int | None
+    """None means the newest reservation, which the command must have created or changed."""
+    memo: bytes
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        if self.reservation is not None:
+            check_number(Reason.RESERVATION_NUMBER, self.reservation)
+        if type(self.memo) is not bytes or len(self.memo) > MEMO_BYTES:
+            raise error_of(Reason.MEMO_BYTES, MEMO_BYTES)
+
+    def touches(self) -> Sequence[Target]:
+        if self.reservation is None:
+            return [NewestReservation()]
+        return [OfReservation(self.reservation)]
 
 
 def _check_quantity_or_zero(quantity: int, limits: Limits) -> None:

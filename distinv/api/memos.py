@@ -1,0 +1,53 @@
+"""Memos: opaque bytes that a client keeps with a reservation. This module is internal.
+
+A memo lasts as long as its reservation, so that of an open reservation outlives any archive.
+"Memos" in docs/extend/protocol.md has the rules.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from distinv.api.builders.base import Call, call_of
+from distinv.api.query_builders import PreparedQuery, list_reservations
+from distinv.api.values import last_reservation, reservation_of
+from distinv.inventory.protocol.commands import SetMemo
+from distinv.inventory.protocol.queries import Reservations
+from distinv.model import Cursor, Page, Reservation, ReservationState
+
+
+class WithMemo(NamedTuple):
+    reservation: Reservation
+    memo: bytes
+
+    @property
+    def id(self) -> int:
+        """The reservation's id, by which `paging` ends an iteration."""
+        return self.reservation.id
+
+
+def set_memo(reservation: int | None, memo: bytes) -> Call[Reservation]:
+    """Replace the memo of a committed or waiting reservation, and give it a new version.
+
+    None means the newest reservation, which an earlier operation of the same command must have
+    created or changed. Raises InvalidRequest if the memo exceeds `commands.MEMO_BYTES`. Sending the
+    call raises VersionMismatch before protocol 7.
+    """
+    return call_of(SetMemo(reservation, memo), {}, last_reservation)
+
+
+def list_with_memos(
+    state: ReservationState | None = None,
+    *,
+    reference: str | None = None,
+    after: Cursor | None = None,
+    limit: int = 100,
+) -> PreparedQuery[Page[WithMemo]]:
+    """List reservations like `list_reservations`. Before protocol 7, every memo is empty."""
+    listing = list_reservations(state, reference=reference, after=after, limit=limit)
+    return PreparedQuery(listing.query, _page_of)
+
+
+def _page_of(found: Reservations) -> Page[WithMemo]:
+    rows = [WithMemo(reservation_of(row, found.seq), row.memo) for row in found.reservations]
+    return Page(tuple(rows), found.next, found.seq)
