@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from distinv.api.memos import WithMemo
 from distinv.api.paging import Ends, QueryAfter, read_page
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest
@@ -102,6 +103,8 @@ def _taken(pages: Mapping[int, Page[Any]], limit: int, newest_first: bool) -> Co
 
 
 def _time_of(row: object) -> datetime:
+    if isinstance(row, WithMemo):
+        row = row.reservation
     assert isinstance(row, LedgerEntry | Reservation)
     return row.at if isinstance(row, LedgerEntry) else row.created_at
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from distinv.errors import InvalidRequest, InvalidSku, UnknownReservation
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import declarations as d
-from distinv.inventory.protocol.kinds import RESERVING as RESERVING
+from distinv.inventory.protocol.kinds import RESERVING
 from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, owner_of
 from distinv.inventory.protocol.rejections import Reason, error_of

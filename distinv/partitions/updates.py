@@ -21,11 +21,12 @@ from distinv._util.messages import Message, text_of
 from distinv.errors import DistinvError, IdempotencyKeyReused, InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import Across
+from distinv.inventory.protocol.kinds import RESERVING
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, raise_first, try_each
 from distinv.partitions.results import combine_errors, key_reused, merged
-from distinv.partitions.routing import RESERVED, RESERVING, Parts
+from distinv.partitions.routing import RESERVED, Parts
 
 
 def check_can_be_split(operations: Sequence[c.Operation]) -> None:
