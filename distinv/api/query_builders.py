@@ -239,6 +239,44 @@ def available(
     return _prepare(query, options, lambda answer: int(answer.value))
 
 
+def sellable(
+    skus: Iterable[str],
+    *,
+    locations: Sequence[str] | None = None,
+    keep: int = 0,
+    **options: Unpack[ReadOptions],
+) -> PreparedQuery[dict[str, int]]:
+    """Get the number of units that can be sold for many items, from one consistent snapshot.
+
+    Each number is what `available` returns for that item. With partitions, each partition has its
+    own snapshot.
+
+    Args:
+        skus: Up to 5,000 SKUs.
+        locations: Count only these locations. A location that is not sellable counts as 0.
+        keep: Number of available units to leave at each location, as a safety stock.
+        **options: See `ReadOptions`.
+
+    Returns:
+        The units of each SKU, in the order of `skus`.
+
+    Raises:
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        TooManyLines: There are too many SKUs, or the server would have to read more than 100,000
+            levels. An item has a level at every location where it has ever been stocked.
+    """
+    _check_not_a_string("skus", skus)
+    _check_not_a_string("locations", locations)
+    wanted = tuple(text(sku) for sku in skus)
+    names = None if locations is None else tuple(text(name) for name in locations)
+    return _prepare(
+        queries.SellableQuery(wanted, names, exact_int(keep)),
+        options,
+        lambda answer: dict(zip(wanted, answer.values, strict=True)),
+    )
+
+
 def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
     """Get an item from the catalog.
 
@@ -715,8 +753,8 @@ def _is_unknown_to_server(query: queries.Query, failure: queries.Failure) -> boo
     """Return whether a query failed because it is newer than the server."""
     if failure.message == UNKNOWN_QUERY:
         return True
-    # Releases 0.3 and 0.4 give no code for this, and use the same words for a malformed query.
-    is_new = isinstance(query, queries.UncountedSinceQuery)
+    # Releases since 0.3 give no code for this, and use the same words for a malformed query.
+    is_new = isinstance(query, queries.UncountedSinceQuery | queries.SellableQuery)
     return is_new and failure.message == "The request is not a valid query."
 
 

@@ -1297,6 +1297,42 @@ class AsyncMethods:
             )
         )
 
+    async def sellable(
+        self,
+        skus: Iterable[str],
+        *,
+        locations: Sequence[str] | None = None,
+        keep: int = 0,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> dict[str, int]:
+        """Get the number of units that can be sold for many items, from one consistent snapshot.
+
+        Each number is what `available` returns for that item. With partitions, each partition has its
+        own snapshot.
+
+        Args:
+            skus: Up to 5,000 SKUs.
+            locations: Count only these locations. A location that is not sellable counts as 0.
+            keep: Number of available units to leave at each location, as a safety stock.
+            read, min_seq, timeout: See `ReadOptions`.
+
+        Returns:
+            The units of each SKU, in the order of `skus`.
+
+        Raises:
+            UnknownItem: An item does not exist.
+            UnknownLocation: A location does not exist.
+            TooManyLines: There are too many SKUs, or the server would have to read more than 100,000
+                levels. An item has a level at every location where it has ever been stocked.
+        """
+        given = query_options(options, read, min_seq, timeout)
+        return await self._backend.query_fully(
+            query_builders.sellable(skus, locations=locations, keep=keep, **given)
+        )
+
     async def get_item(
         self,
         sku: str,

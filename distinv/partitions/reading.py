@@ -41,6 +41,8 @@ def split_query(query: q.Query, count: int) -> Parts:
     match query:
         case q.LevelsQuery():
             return _split_levels(query, count)
+        case q.SellableQuery(skus=skus) if skus:
+            return _split_skus(query, count)
         case q.UnknownNamesQuery():
             return _split_names(query, count)
         case q.ReservationsQuery(id=int(reservation)):
@@ -80,6 +82,14 @@ def _split_levels(query: q.LevelsQuery, count: int) -> Parts:
     for sku, location in query.keys:
         keys.setdefault(partition_number(sku, count), []).append((sku, location))
     return {number: replace(query, keys=tuple(own)) for number, own in keys.items()}
+
+
+def _split_skus(query: q.SellableQuery, count: int) -> Parts:
+    """Ask each partition for its own items, and skip the partitions that own none."""
+    skus: dict[int, list[str]] = {}
+    for sku in query.skus:
+        skus.setdefault(partition_number(sku, count), []).append(sku)
+    return {number: replace(query, skus=tuple(own)) for number, own in skus.items()}
 
 
 def _split_names(query: q.UnknownNamesQuery, count: int) -> Parts:
@@ -197,6 +207,20 @@ async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.L
     return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
+async def _sellable(requests: Requests, query: q.SellableQuery, parts: Parts) -> q.Numbers:
+    """Return the units in the order in which the query names the items."""
+    units: dict[str, int] = {}
+
+    async def read(number: int) -> None:
+        part = parts[number]
+        assert isinstance(part, q.SellableQuery)
+        found = await requests.answer(number, part)
+        units.update(zip(part.skus, found.values, strict=True))
+
+    await gather(parts, read)
+    return q.Numbers(NO_SEQ, tuple(units[sku] for sku in query.skus))
+
+
 async def _latest_counts(
     requests: Requests, query: q.LatestCountsQuery, parts: Parts
 ) -> q.LatestCounts:
@@ -285,6 +309,7 @@ _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = 
     q.LowStockQuery: _low_stock,
     q.ReorderPointsQuery: _low_stock,
     q.LevelsQuery: _levels,
+    q.SellableQuery: _sellable,
     q.LocationsQuery: _locations,
     q.UnknownNamesQuery: _unknown,
     q.LatestCountsQuery: _latest_counts,

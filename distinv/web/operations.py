@@ -65,6 +65,7 @@ from distinv.web.requests import (
     PagedQuery,
     ReadQuery,
     ReservationListing,
+    SellableQuery,
     UncountedListing,
     arguments_of,
     body_of,
@@ -470,6 +471,14 @@ async def available(call: Call, query: Availability) -> Available:
         call.name, locations=query.location or None, keep=query.keep, **reads(query)
     )
     return Available(call.name, found)
+
+
+@operation("GET", "/sellable")
+async def sellable(call: Call, query: SellableQuery) -> dict[str, int]:
+    """Return the units that can be sold of each SKU, from one consistent snapshot."""
+    return await call.client.sellable(
+        query.sku, locations=query.location or None, keep=query.keep, **reads(query)
+    )
 
 
 command("POST", "/receive", calls.receive, title="Movement")

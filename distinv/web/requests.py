@@ -269,6 +269,10 @@ class Availability(ReadQuery):
     keep: int = 0
 
 
+class SellableQuery(Availability, kw_only=True):
+    sku: list[str]
+
+
 class PagedQuery(ReadQuery):
     after: str | None = None
     limit: Rows = 100

@@ -78,6 +78,7 @@ class Shop:
     sale_seq: int = 0
     count_seq: int = 0
     held: int = 0
+    waiting: int = 0
     fulfilled: int = 0
     open_count: int = 0
     open_count_version: int = 0
@@ -109,6 +110,7 @@ def operation_cases(shop: Shop) -> dict[str, BaseOperation]:
         "reserve from": c.ReserveFrom(mug, "", sourcing, TTL_US),
         "backorder": c.Backorder((c.LineRow("MUG-AWAITED", 1),), "main"),
         "amend": c.Amend(shop.held, mug),
+        "set memo": c.SetMemo(shop.waiting, b"memo"),
         "extend": c.Extend(shop.held, TTL_US),
         "commit": c.Commit(shop.held),
         "release": c.Release(shop.held),
@@ -155,6 +157,8 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "available": q.AvailableQuery("MUG", None),
         "available at location": q.AvailableQuery("MUG", ("main",)),
         "surplus": q.SurplusQuery("MUG", None, 1),
+        "sellable": q.SellableQuery(("MUG", "MUG-LOW"), None, 1),
+        "sellable at location": q.SellableQuery(("MUG", "MUG-LOW"), ("main",), 0),
         "item": q.ItemQuery("MUG"),
         "barcode": q.BarcodeQuery("code-MUG"),
         "unknown names": q.UnknownNamesQuery(("MUG", "JUG"), ("main", "attic")),
@@ -239,7 +243,7 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: Shop) -> None:
     shop.fulfilled = store.reserve({"MUG": 2}).id
     store.fulfill(shop.fulfilled)
     shop.held = store.reserve({"MUG": 2}, reference="cart").id
-    store.backorder({"MUG-AWAITED": 1})
+    shop.waiting = store.backorder({"MUG-AWAITED": 1}).id
     count = store.open_count(location="main")
     store.record_count(count, {"MUG-COUNTED": 90})
     store.apply_count(count)

@@ -39,7 +39,8 @@ def every_request() -> list[tuple[Any, str, Any]]:
     return [
         (
             each,
-            each.path.format(**_PARTS) + ("?sku=MUG" if each.name == "levels" else ""),
+            each.path.format(**_PARTS)
+            + ("?sku=MUG" if each.name in ("levels", "sellable") else ""),
             None if each.body is None else _body(each),
         )
         for each in OPERATIONS

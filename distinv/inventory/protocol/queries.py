@@ -125,12 +125,7 @@ class AvailableQuery(BaseQuery, frozen=True, tag=6):
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
-        if self.locations is not None and len(self.locations) > limits.locations_max:
-            raise TooManyLines(
-                f"Cannot query more than {limits.locations_max} locations at a time."
-            )
-        for name in self.locations or ():
-            check_location(name, limits)
+        _check_locations(self.locations or (), limits)
 
 
 @query(right="read", routing=QueryRouting.BY_TIME)
@@ -434,6 +429,23 @@ class FormerUnitsQuery(BaseQuery, frozen=True, tag=25):
                 _check_signed("A seq or quantity", value)
 
 
+@query(right="read", routing=QueryRouting.MERGED)
+class SellableQuery(BaseQuery, frozen=True, tag=26):
+    """`SurplusQuery` for several items, from one consistent state and in the requested order."""
+
+    skus: tuple[str, ...]
+    locations: tuple[str, ...] | None
+    keep: int
+
+    def check(self, limits: Limits) -> None:
+        if len(self.skus) > limits.lines_per_command:
+            raise TooManyLines(f"Cannot read more than {limits.lines_per_command} SKUs at a time.")
+        for sku in self.skus:
+            check_sku(sku, limits)
+        _check_locations(self.locations or (), limits)
+        check_bound("keep", self.keep, limits)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
@@ -683,6 +695,11 @@ class FormerUnits(ArrayStruct, frozen=True, tag=19):
     """One element for each entry. None means that no change of unit is recorded since."""
 
 
+class Numbers(ArrayStruct, frozen=True, tag=20):
+    seq: int
+    values: tuple[int, ...]
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -703,6 +720,7 @@ QueryResult: TypeAlias = (
     | LedgerPageWithFacts
     | HistoryWithFacts
     | FormerUnits
+    | Numbers
 )
 
 encode_query: Callable[[Query], bytes] = msgspec.msgpack.Encoder().encode
@@ -740,6 +758,13 @@ def decode_query_untrusted(data: bytes, limits: Limits = LIMITS) -> Query:
 def _check_page(limit: int, limits: Limits) -> None:
     if type(limit) is not int or not 1 <= limit <= limits.page_rows:
         raise InvalidRequest(f"The page limit must be between 1 and {limits.page_rows} rows.")
+
+
+def _check_locations(names: tuple[str, ...], limits: Limits) -> None:
+    if len(names) > limits.locations_max:
+        raise TooManyLines(f"Cannot query more than {limits.locations_max} locations at a time.")
+    for name in names:
+        check_location(name, limits)
 
 
 def _check_by_sku(query: ItemListQuery | LowStockQuery, limits: Limits) -> None:

@@ -60,6 +60,7 @@ from distinv.inventory.protocol.queries import (
     LowStockQuery,
     LowStocks,
     Number,
+    Numbers,
     PastLevelListQuery,
     PastLevelQuery,
     PastLevels,
@@ -70,6 +71,7 @@ from distinv.inventory.protocol.queries import (
     ReservationsQuery,
     Resolved,
     ResolveQuery,
+    SellableQuery,
     SurplusQuery,
     Thresholds,
     ThresholdsQuery,
@@ -102,6 +104,7 @@ from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import SkippedRange, count_back, is_lost
 from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
+from distinv.inventory.state.sellable_stock import sellable_stock
 from distinv.inventory.state.stocked_levels import StockSearch
 from distinv.inventory.state.tables import MANY_LINES, Tables
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
@@ -242,6 +245,9 @@ class Reader:
             locations = {name: tables.location(name) for name in query.locations}
         total = sellable_units(query.sku, locations, tables.level, keep)
         return Number(self.seq, min(total, COUNT_MAX))
+
+    def sellable(self, query: SellableQuery) -> Numbers:
+        return Numbers(self.seq, sellable_stock(self._tables, query, self._limits))
 
     def item(self, query: ItemQuery) -> Items:
         cell = self._tables.find_item(query.sku)
@@ -505,6 +511,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     LevelListQuery: Reader.level_list,
     AvailableQuery: Reader.available,
     SurplusQuery: Reader.available,
+    SellableQuery: Reader.sellable,
     UncountedQuery: Reader.uncounted,
     UncountedSinceQuery: Reader.uncounted,
     PastLevelQuery: Reader.past_level,

@@ -287,6 +287,20 @@ def available(
     return sum(state.for_sale(key, keep) for key in keys)
 
 
+def _draw_offers(draw: Draw, state: State) -> Row:
+    locations = draw.one(None, [draw.location(), MAIN])
+    return {"skus": [draw.sku(), draw.sku()], "locations": locations, "keep": draw.one(0, 2)}
+
+
+@query(_draw_offers)
+def sellable(
+    state: State, skus: Sequence[str], locations: Sequence[str] | None = None, keep: int = 0
+) -> Row:
+    """Return `available` for each item. An unknown item is reported before an unknown location."""
+    state.check_known([(sku, MAIN) for sku in skus])
+    return {sku: available(state, sku, None, locations, keep) for sku in skus}
+
+
 def _draw_listing(draw: Draw, state: State) -> Row:
     location = draw.one(None, draw.location())
     used_locations = [name for _, name in state.levels]
