@@ -263,7 +263,7 @@ def sellable(
     Raises:
         UnknownItem: An item does not exist.
         UnknownLocation: A location does not exist.
-        TooManyLines: There are too many SKUs, or the server would have to read more than 100,000
+        TooManyLines: There are too many SKUs, or the server would have to read more than 20,000
             levels. An item has a level at every location where it has ever been stocked.
     """
     _check_not_a_string("skus", skus)

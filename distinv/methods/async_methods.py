@@ -1325,7 +1325,7 @@ class AsyncMethods:
         Raises:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
-            TooManyLines: There are too many SKUs, or the server would have to read more than 100,000
+            TooManyLines: There are too many SKUs, or the server would have to read more than 20,000
                 levels. An item has a level at every location where it has ever been stocked.
         """
         given = query_options(options, read, min_seq, timeout)

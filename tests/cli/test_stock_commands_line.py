@@ -288,3 +288,12 @@ def test_reopening_a_location_warns_unless_sellable_is_given(shop: CommandLine) 
     ):
         put = shop("locations", "put", "returns", *flags, "--json")
         assert (put.json["sellable"], "is now sellable" in put.err) == (sellable, warns)
+
+
+def test_sellable_shows_several_items(shop: CommandLine) -> None:
+    for sku in ("offer-1", "offer-2"):
+        shop("items", "put", sku)
+    shop("receive", "offer-1=5")
+    printed = shop("sellable", "offer-1", "offer-2", "--keep", "1", "--json").json
+    assert printed["sellable"] == {"offer-1": 4, "offer-2": 0}
+    assert shop("sellable", "offer-1").out.split() == ["sku", "available", "offer-1", "5"]

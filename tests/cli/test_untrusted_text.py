@@ -52,6 +52,7 @@ TABLES = {
     "receive": ("receive", "{}=5", "--location", "{}", "--reference", "{}", "--note", "{}"),
     "level": ("level", "{}", "--location", "{}"),
     "levels": ("levels", "--location", "{}"),
+    "sellable": ("sellable", "{}"),
     "ship": ("ship", "{}=1", "--location", "{}"),
     "adjust": ("adjust", "{}=-1", "--location", "{}"),
     "transfer": ("transfer", "{}=1", "--from", "{}", "--to", "main"),

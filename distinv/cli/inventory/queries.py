@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from distinv.cli.connection import with_client, with_partitions
@@ -70,14 +71,22 @@ def add_levels(commands: Commands) -> None:
         "show how many units of a SKU can be sold",
     )
     available.add_argument("sku", metavar="SKU", help="item to show")
-    available.add_argument(
-        "--locations",
-        metavar="NAME,…",
-        type=names,
-        help="count only these locations (default: all sellable locations)",
+    sellable = add_command(
+        commands,
+        "sellable",
+        sends("sellable", _show_sellable),
+        "show how many units of several SKUs can be sold",
     )
-    add_keep(available)
-    add_local(available)
+    sellable.add_argument("skus", metavar="SKU", nargs="+", help="items to show")
+    for parser in (available, sellable):
+        parser.add_argument(
+            "--locations",
+            metavar="NAME,…",
+            type=names,
+            help="count only these locations (default: all sellable locations)",
+        )
+        add_keep(parser)
+        add_local(parser)
     low_stock = lists("list_low_stock", "low_stock", ("sku", "available", "reorder_point"))
     low = add_command(
         commands, "low-stock", low_stock, "list items at or below their reorder point"
@@ -134,6 +143,11 @@ def _show_level(options: argparse.Namespace, level: Level) -> int:
 
 def _show_available(options: argparse.Namespace, units: int) -> int:
     return show_lines(options, {"sku": options.sku, "available": units}, units)
+
+
+def _show_sellable(options: argparse.Namespace, units: dict[str, int]) -> int:
+    rows = [SimpleNamespace(sku=sku, available=available) for sku, available in units.items()]
+    return show(options, {"sellable": units}, ("sku", "available"), rows)
 
 
 def _show_digest(options: argparse.Namespace, digest: Digest) -> int:

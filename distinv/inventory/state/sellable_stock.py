@@ -11,9 +11,6 @@ from distinv.inventory.protocol.sellable import sellable_units
 from distinv.inventory.state.cells import COUNT_MAX, LocationCell
 from distinv.inventory.state.tables import FEW_LOCATIONS, Tables
 
-_SCANNED_PER_LOOKUP = 5
-"""A scan caches nothing, so it reads about this many levels in the time of one lookup."""
-
 
 def sellable_stock(tables: Tables, query: SellableQuery, limits: Limits) -> tuple[int, ...]:
     """Return the units of each SKU. Raises UnknownItem, UnknownLocation or TooManyLines."""
@@ -27,7 +24,7 @@ def sellable_stock(tables: Tables, query: SellableQuery, limits: Limits) -> tupl
     if locations is not None and len(query.skus) * len(locations) <= limits.page_scan_rows:
         totals = _look_up(tables, query, locations)
     else:
-        totals = _scan(tables, query, locations, _SCANNED_PER_LOOKUP * limits.page_scan_rows)
+        totals = _scan(tables, query, locations, limits.page_scan_rows)
     return tuple(min(total, COUNT_MAX) for total in totals)
 
 
