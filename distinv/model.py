@@ -151,7 +151,8 @@ def _available(level: Level) -> int:
 class Level:
     """The stock of one SKU at one location.
 
-    `available` is `on_hand - reserved - committed - waiting`, but at least 0.
+    `available` is `on_hand - reserved - committed - waiting`, but at least 0. This also holds at a
+    location that is not sellable, so use the query `sellable` for the units that can be sold.
     """
 
     sku: str
@@ -167,7 +168,7 @@ class Level:
     waiting: int = field(default=0, kw_only=True)
     """Units in backorders. They need not be on hand yet."""
     available: int = field(init=False, default=Factory(_available, takes_self=True))
-    """Units that a new order can get."""
+    """Units that no order has claimed. They can be sold only if the location is sellable."""
     as_of: int = field(default=0, eq=False, kw_only=True)
     """Seq at which this value was read."""
 
@@ -413,6 +414,7 @@ class ChangeLine:
     committed: int = 0
     waiting: int = field(default=0, kw_only=True)
     available: int = field(init=False, default=Factory(_still_available, takes_self=True))
+    """Units that no order has claimed. They can be sold only if the location is sellable."""
 
 
 @frozen

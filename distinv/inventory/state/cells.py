@@ -128,7 +128,7 @@ class LevelCell(_Cell):
 
     @property
     def available(self) -> int:
-        """Free units that exceed the backorders, and so can be sold."""
+        """Free units that exceed the backorders, whether or not the location is sellable."""
         return max(0, self.on_hand - self.reserved - self.committed - self.waiting)
 
     def row(self) -> LevelRow:
