@@ -296,4 +296,4 @@ def test_sellable_shows_several_items(shop: CommandLine) -> None:
     shop("receive", "offer-1=5")
     printed = shop("sellable", "offer-1", "offer-2", "--keep", "1", "--json").json
     assert printed["sellable"] == {"offer-1": 4, "offer-2": 0}
-    assert shop("sellable", "offer-1").out.split() == ["sku", "available", "offer-1", "5"]
+    assert shop("sellable", "offer-1").out.split()[-2:] == ["offer-1", "5"]

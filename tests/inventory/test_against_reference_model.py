@@ -39,6 +39,7 @@ from distinv.testing.reference.model import (
     plain,
 )
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
+from distinv.testing.reference.reservations import SET_MEMO
 
 MEMORY = Path("/dev/shm")
 """A RAM-backed directory, used if present because the tests sync thousands of commands."""
@@ -50,6 +51,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     state, draw = ReferenceModel().state, Draw(Random(0))
     drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 100]
     drawn.append(build([("archive", ARCHIVE.draw(draw, state))]))  # It has no public builder.
+    drawn.append(build([("set_memo", SET_MEMO.draw(draw, state))]))
     assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
 
 

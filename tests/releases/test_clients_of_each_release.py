@@ -21,6 +21,7 @@ from support.sweeps import sweep
 import distinv
 from distinv import calls
 from distinv.api.backend import backend_of
+from distinv.api.memos import list_with_memos, set_memo
 from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
@@ -38,10 +39,12 @@ NEW_OPERATIONS = [
     calls.reverse(2, {"A": 1}, location="back"),
     calls.reverse(2, {"A": 1}, restock=False),
     calls.reserve({"B": 8}, locations=["main", "back"], commit=True),
+    set_memo(1, b"committed"),
     calls.amend(1, {"A": 1, "B": 7}),
     calls.fulfill(1, {"B": 2}),
     calls.release(1, {"B": 1}),
     calls.backorder({"A": 2, "C": 2}),
+    set_memo(2, b"waiting"),
     calls.receive({"A": 1, "C": 3}),
     calls.amend(2, {"C": 1}),
     calls.commit(2),
@@ -173,6 +176,54 @@ async def test_blank_servers_of_two_releases_form_one_cluster(
         await client.put_item("MUG")
         assert [each.seq for each in await servers.wait_converged()] == [1] * count
         assert not any("another cluster" in server.log for server in servers.servers)
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("release", [RELEASES[2], RELEASES[3], RELEASES[6]], indirect=True)
+async def test_old_server_lacks_memos_and_sellable(
+    release: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    environment = processes._environment() | {"PYTHONPATH": str(release)}
+    monkeypatch.setattr(processes, "_environment", lambda: environment)
+    old = ServerProcesses(1, program=("-P", "-m", "distinv"))
+    async with old as servers, servers.client() as client:
+        await client.execute([calls.put_item("MUG"), calls.receive({"MUG": 2})])
+        cart = await client.reserve({"MUG": 1})
+        with pytest.raises(distinv.VersionMismatch):
+            await client.execute([calls.commit(cart), set_memo(None, b"memo")])
+        with pytest.raises(distinv.VersionMismatch):
+            await client.sellable(["MUG"])
+        assert list(await backend_of(client).query(list_with_memos())) == [(cart, b"")]
+        await client.commit(cart)
+
+
+_SHIP_ORDER = """
+import sys
+from distinv.sync import InventoryClient
+
+with InventoryClient(sys.argv[1], servers=[sys.argv[2]]) as client:
+    assert client.get_reservation(1).state == "committed"
+    for _ in range(2):
+        assert client.fulfill(1, idempotency_key="parcel").state == "fulfilled"
+    assert client.resolve("parcel").reservations[0].id == 1
+"""
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("release", [RELEASES[2], RELEASES[3], RELEASES[6]], indirect=True)
+async def test_old_client_ships_a_reservation_with_a_memo(
+    release: Path, quick_program: tuple[str, str]
+) -> None:
+    async with ServerProcesses(1, program=quick_program) as servers, servers.client() as client:
+        await client.execute([OPENING, calls.reserve({"A": 1}, commit=True), set_memo(1, b"memo")])
+        arguments = servers.cluster, str(servers.servers[0].place.bind)
+        await anyio.run_process(
+            [sys.executable, "-P", "-c", _SHIP_ORDER, *arguments],
+            env={"PYTHONPATH": str(release)},
+            stderr=None,
+        )
+        (shipped,) = await backend_of(client).query(list_with_memos("fulfilled"))
+        assert shipped.memo == b"memo"
 
 
 def random_log(seed: int, protocol: int) -> list[Entry]:

@@ -17,7 +17,7 @@ from distinv.testing.virtual_network import EPOCH_US
 def test_workload_generates_every_command_of_the_reference_model() -> None:
     workload = Workload(Random(0), History(Limits()), any_command=True, archiving=True)
     drawn = [each for _ in range(5_000) for each in workload.next().operations]
-    assert {name for name, _ in drawn} == {*COMMANDS, "archive"}
+    assert {name for name, _ in drawn} == {*COMMANDS, "archive", "set_memo"}
     kinds = {type(build([each]).operations[0]) for each in drawn}
     assert kinds == set(get_args(commands.Operation))
 

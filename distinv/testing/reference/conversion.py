@@ -10,6 +10,7 @@ from typing import Any
 import attrs
 
 from distinv import calls
+from distinv.api.memos import set_memo
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import EPOCH
@@ -25,6 +26,8 @@ def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call
     name, arguments = operations[0]
     if name == "archive":
         return archive_call(**arguments)
+    if name == "set_memo":
+        return set_memo(**arguments)
     call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
     return call
 

@@ -145,6 +145,8 @@ class Definition:
     """Default options, if this command is a shorthand for another command."""
     is_sale: bool = False
     """Whether the command ships goods, which a customer can then return."""
+    kind: str = ""
+    """The kind that a watch reports, if it is not the name of `run`."""
 
 
 COMMANDS: dict[str, Definition] = {}

@@ -21,7 +21,7 @@ from distinv.testing.reference.declarations import Definition, Operation
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.quantities import NO_LOCATION, sums
 from distinv.testing.reference.rejections import Rejection
-from distinv.testing.reference.reservations import end, ready_backorders
+from distinv.testing.reference.reservations import SET_MEMO, end, ready_backorders
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import PastLevels, State
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
@@ -38,6 +38,7 @@ OPENING: Sequence[Operation] = (
 
 OPTIONS = ("reason", "reference", "note", "occurred_at", "late")
 """The keyword arguments that every command takes."""
+_INTERNAL = {"archive": ARCHIVE, "set_memo": SET_MEMO}
 
 
 @frozen
@@ -270,7 +271,7 @@ def _receipt(state: State, key: str | None) -> Row:
 
 
 def _definition(name: str) -> Definition:
-    return ARCHIVE if name == "archive" else COMMANDS[name]
+    return _INTERNAL.get(name) or COMMANDS[name]
 
 
 def _split(name: str, arguments: Row) -> tuple[Row, Row]:
@@ -282,7 +283,7 @@ def _split(name: str, arguments: Row) -> tuple[Row, Row]:
     about: Row = {}
     for option in OPTIONS:
         about[option] = arguments.get(option) or definition.implied.get(option)
-    about["kind"] = definition.run.__name__
+    about["kind"] = definition.kind or definition.run.__name__
     own = {argument: value for argument, value in arguments.items() if argument not in OPTIONS}
     return about, own
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import book, uncounted
-from distinv.testing.reference.declarations import Draw, command, query
+from distinv.testing.reference.declarations import Definition, Draw, command, query
 from distinv.testing.reference.quantities import (
     NO_LOCATION,
     LevelKey,
@@ -125,6 +125,22 @@ def amend(
     else:
         state.check_for_sale(increases)
     return _put(state, row, changes, lines=lines_of(added(before, changes)))
+
+
+def _draw_memo(draw: Draw, state: State) -> Row:
+    return _draw_reservation(draw, state) | {"memo": draw.one(b"", b"first", b"second")}
+
+
+def set_memo(state: State, reservation: int, memo: bytes) -> Row:
+    """Give a reservation a new version. No public result shows the memo, so it is not kept."""
+    row = _open_reservation(state, reservation)
+    if row["state"] == "held":
+        raise Rejection("rejected")
+    return _put(state, row, {})
+
+
+SET_MEMO = Definition(set_memo, _draw_memo, kind="amend")
+"""This command is not in `COMMANDS`, because it has no public builder."""
 
 
 @command(lambda draw, state: _draw_reservation(draw, state) | {"ttl": draw.ttl()}, after="reserve")

@@ -12,6 +12,7 @@ from attrs import define, field
 
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
+from distinv.api.memos import set_memo
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.reorder_points import thresholds_after
 from distinv.entry import Voter, VoterSet, encode_voters
@@ -165,7 +166,9 @@ def work() -> list[Call[Any]]:
         calls.set_on_hand("apple", 2, location="attic", force=True, reason="count"),
         calls.receive({"apple": 1}, location="attic", occurred_at=_LONG_AGO),
         calls.receive({"apple": 1}, location="attic", occurred_at=_LONG_AGO, late="apply"),
-        calls.backorder({"apple": 1}, location="attic", at_most=5),
+        calls.execute(
+            [calls.backorder({"apple": 1}, location="attic", at_most=5), set_memo(None, b"memo")]
+        ),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
 

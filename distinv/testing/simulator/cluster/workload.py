@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
+from distinv.testing.reference.reservations import SET_MEMO
 from distinv.testing.reference.reversals import draw_exchange
 from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
@@ -57,6 +58,7 @@ class Workload:
         self._work = (*_WORK, *_LATER_WORK) if any_command else _WORK
         if archiving:
             self._work += (Workload._archive,) * 3
+            self._work += (Workload._set_memo,) * 2  # Memos exist to outlive an archive.
         self._any_command = any_command
         self._random = random
         self._history = history
@@ -117,6 +119,9 @@ class Workload:
 
     def _archive(self) -> list[Operation]:
         return [("archive", ARCHIVE.draw(self._draw, self._history.model.state))]
+
+    def _set_memo(self) -> list[Operation]:
+        return [("set_memo", SET_MEMO.draw(self._draw, self._history.model.state))]
 
     # --- stock --------------------------------------------------------------------------------
 
