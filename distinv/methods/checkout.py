@@ -1,9 +1,9 @@
-"""`Checkout` for the asynchronous client. `api/checkout.py` has the logic and its invariants."""
+"""`Checkout` for the asynchronous client. `api/checkout/` has the logic and its invariants."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from datetime import timedelta
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from datetime import datetime, timedelta
 
 from distinv.api.backend import backend_of
 from distinv.api.checkout import CheckoutSteps, OrderNumber, OrderStatus
@@ -21,7 +21,10 @@ class Checkout:
         shop: A name without a colon. Each database of orders needs its own.
         locations: Locations for lines that do not specify one, in order of preference.
         keep: Number of available units to leave at each level, as a safety stock. A basket that
-            grows at the moment of another sale can take some of them.
+            grows at the moment of another sale can take some of them, and so can a pre-order.
+        since: The timezone-aware time from which the shop has booked all its shipments with a
+            checkout in this inventory. The stock already reflects earlier ones. Without this time,
+            an order that was never reserved cannot be shipped.
     """
 
     def __init__(
@@ -31,32 +34,34 @@ class Checkout:
         *,
         locations: Sequence[str] = (MAIN,),
         keep: int = 0,
+        since: datetime | None = None,
     ) -> None:
         if not isinstance(inventory, AsyncInventory):
             raise TypeError(
                 "distinv.Checkout needs an asynchronous client. "
                 "For a blocking client or a store, use distinv.sync.Checkout."
             )
-        self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep)
+        self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep, since)
 
-    async def reserve(self, order: OrderNumber, lines: Lines) -> None:
+    async def reserve(self, order: OrderNumber, lines: Lines, *, preorder: bool = False) -> None:
         """Reserve exactly these goods for an order, in place of its earlier basket.
 
         A delayed command cannot overwrite a later reservation, and a cancelled task needs no
-        cleanup. The number of an archived order starts a new order. If a shipment was undone by
-        hand, cancel the order and use a new number.
+        cleanup. The number of an archived order starts a new order. After a shipment was undone,
+        this call takes the order back to `placed`, so that it can be shipped again.
 
         Args:
             order: The shop's order number.
             lines: All stocked lines, including any units that are shipped. They may be empty.
+            preorder: Reserve the available units, and wait for the others at the first of the
+                `locations`. `reconcile` reserves those when they have all arrived.
 
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.
-            ReservationClosed: The lines lack units that are already shipped, they add goods to a
-                finished order, or a shipment of the order was undone.
+            ReservationClosed: The lines lack units that are already shipped.
             UnknownItem: An item does not exist.
         """
-        await self._steps.reserve(order, lines)
+        await self._steps.reserve(order, lines, preorder)
 
     async def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved.
@@ -68,21 +73,38 @@ class Checkout:
         """
         return await self._steps.available(order, sku)
 
-    async def ship(self, order: OrderNumber, lines: Lines) -> None:
+    async def sellable(self, order: OrderNumber | None, skus: Iterable[str]) -> dict[str, int]:
+        """Return the result of `available` for each SKU of a basket.
+
+        This takes three requests, however long the basket is, unless the order is waiting already.
+
+        Raises:
+            UnknownItem: An item does not exist.
+        """
+        return await self._steps.sellable(order, skus)
+
+    async def ship(
+        self, order: OrderNumber, lines: Lines, *, occurred_at: datetime | None = None
+    ) -> None:
         """Record that goods have left. Call this after the shop's transaction has committed.
 
         Args:
             order: The shop's order number.
             lines: All units that have left so far, including earlier parcels. Any other units stay
-                reserved. Units that are no longer reserved are taken from the available stock.
+                reserved. Units that are no longer reserved are taken from the stock.
+            occurred_at: Timezone-aware time at which the units left that are not booked yet. They
+                are not subtracted again if they have been counted since.
 
         Raises:
-            InsufficientStock: Some units are neither reserved nor available, so none were shipped.
-                Backorders can also delay a partial shipment of an order made of several carts.
-            ReservationClosed: An earlier shipment of the order was undone.
-            UnknownReservation: The order was never reserved, or has been archived.
+            InsufficientStock: Some units are not on hand, or are reserved for others, so none were
+                shipped.
+            InvalidRequest: `occurred_at` is in the future, or a count makes it necessary to name
+                the location of a line that was not reserved.
+            ReservationClosed: This shipment was undone. Call `reserve` first, or give a later time.
+            UnknownReservation: The order was never reserved, or has been archived, and
+                `occurred_at` or `since` is missing.
         """
-        await self._steps.ship(order, lines)
+        await self._steps.ship(order, lines, occurred_at)
 
     async def cancel(self, order: OrderNumber) -> None:
         """Release the units of an order that are not shipped. It can be reserved again later."""
@@ -92,20 +114,21 @@ class Checkout:
         self,
         status_of: Callable[[str], Awaitable[OrderStatus]],
         *,
+        orders: Iterable[OrderNumber] = (),
         grace: float | timedelta = 900.0,
     ) -> list[str]:
-        """Ask the shop about each order that has reserved goods, and make the stock agree.
+        """Ask the shop about each open or named order, and make the stock agree.
 
-        Several reconcilers may run at once. An answer is discarded if the order has been reserved
-        again in the meantime. An order that needs no correction costs one query and one call of
-        `status_of`. The grace period is measured by this machine's clock.
-
-        An order whose goods were released by hand is no longer reconciled. `reserve` and `ship`
-        take its goods again, or raise `InsufficientStock`.
+        An order is open if it has reserved goods or waits for goods. Several reconcilers may run at
+        once. An answer is discarded if the order has changed since the run began. An order that
+        needs no correction costs no query of its own, or two if it has shipped something. The grace
+        period is measured by this machine's clock.
 
         Args:
             status_of: A function from an order number, as a string, to its committed status. It
                 must wait for a request that is working on the order, or answer `pending`.
+            orders: The orders that the shop regards as open, and those that it has changed
+                recently. Naming too many is harmless.
             grace: Seconds after an order's last change in which its basket is not corrected. This
                 limits the harm of a function that overlooks a running request. Otherwise, pass 0.
 
@@ -117,7 +140,7 @@ class Checkout:
                 other orders were reconciled, unless the cluster became unavailable.
             Unavailable: The open orders could not be listed.
         """
-        return await self._steps.reconcile(status_of, grace)
+        return await self._steps.reconcile(status_of, grace, orders)
 
     def reference(self, order: OrderNumber) -> str:
         """Return the reference of an order's reservations and sales."""

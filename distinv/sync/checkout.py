@@ -1,9 +1,9 @@
-"""`Checkout` for the blocking client and the store. `api/checkout.py` has the logic."""
+"""`Checkout` for the blocking client and the store. `api/checkout/` has the logic."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from datetime import timedelta
+from collections.abc import Callable, Iterable, Sequence
+from datetime import datetime, timedelta
 
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
@@ -22,6 +22,7 @@ class Checkout:
         *,
         locations: Sequence[str] = (MAIN,),
         keep: int = 0,
+        since: datetime | None = None,
     ) -> None:
         if not isinstance(inventory, BlockingInventory):
             raise TypeError(
@@ -29,28 +30,38 @@ class Checkout:
                 "For an asynchronous client, use distinv.Checkout."
             )
         self._inventory = inventory  # A client closes when it is no longer referenced.
-        self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep)
+        self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep, since)
 
-    def reserve(self, order: OrderNumber, lines: Lines) -> None:
+    def reserve(self, order: OrderNumber, lines: Lines, *, preorder: bool = False) -> None:
         """Reserve exactly these goods for an order, in place of its earlier basket."""
-        run_now(self._steps.reserve(order, lines))
+        run_now(self._steps.reserve(order, lines, preorder))
 
     def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved."""
         return run_now(self._steps.available(order, sku))
 
-    def ship(self, order: OrderNumber, lines: Lines) -> None:
+    def sellable(self, order: OrderNumber | None, skus: Iterable[str]) -> dict[str, int]:
+        """Return the result of `available` for each SKU of a basket."""
+        return run_now(self._steps.sellable(order, skus))
+
+    def ship(
+        self, order: OrderNumber, lines: Lines, *, occurred_at: datetime | None = None
+    ) -> None:
         """Record all units that have left so far, after the shop's transaction has committed."""
-        run_now(self._steps.ship(order, lines))
+        run_now(self._steps.ship(order, lines, occurred_at))
 
     def cancel(self, order: OrderNumber) -> None:
         """Release the units of an order that are not shipped. It can be reserved again later."""
         run_now(self._steps.reserve(order, ()))
 
     def reconcile(
-        self, status_of: Callable[[str], OrderStatus], *, grace: float | timedelta = 900.0
+        self,
+        status_of: Callable[[str], OrderStatus],
+        *,
+        orders: Iterable[OrderNumber] = (),
+        grace: float | timedelta = 900.0,
     ) -> list[str]:
-        """Ask the shop about each order that has reserved goods, and make the stock agree.
+        """Ask the shop about each open or named order, and make the stock agree.
 
         `status_of` runs in the calling thread.
         """
@@ -58,7 +69,7 @@ class Checkout:
         async def ask(order: str) -> OrderStatus:
             return status_of(order)
 
-        return run_now(self._steps.reconcile(ask, grace))
+        return run_now(self._steps.reconcile(ask, grace, orders))
 
     def reference(self, order: OrderNumber) -> str:
         """Return the reference of an order's reservations and sales."""

@@ -61,7 +61,7 @@ docs/extend/protocol.md
     core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
     core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
 
-distinv/api/checkout.py
+distinv/api/checkout/settlement.py
  1. A command takes effect only if the order is as it was read.
     inventory/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket
  2. Every `reserve` changes the versions.
@@ -73,8 +73,12 @@ distinv/api/checkout.py
  5. The reference names the owner.
     inventory/test_checkout.py::test_checkout_leaves_other_reservations_alone
  6. Shipped units are recorded in open reservations.
-    inventory/test_checkout.py::test_order_cannot_outlive_the_record_of_its_parcel
+    inventory/test_checkout_states.py::test_reopened_order_remembers_its_archived_parcel
     inventory/test_checkout.py::test_parcels_of_two_carts_survive_an_archive
+ 7. Undone units are booked again only after the shop has moved on.
+    inventory/test_checkout_states.py::test_old_answer_does_not_cancel_a_correction
+ 8. An unknown order is shipped only if the stock cannot reflect it.
+    inventory/test_checkout_states.py::test_archived_parcel_is_not_shipped_again
 
 distinv/client/short_reads.py
  1. A read keeps its id on the link, and no answer completes another read.

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import anyio
 import pytest
+from support.checkout_shop import Clock, archive, mugs
 
 import distinv
 from distinv import (
@@ -20,20 +21,11 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
-from distinv.api.order_stock import OrderStock
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
+from distinv.api.checkout.order_stock import OrderStock
 from distinv.sync import Checkout
 from distinv.testing import MemoryCluster, jumping_clock
 
 VASE = {"VASE": 1}
-
-
-class Clock:
-    minutes = 1
-
-    def __call__(self):
-        return self.minutes * 60_000_000
 
 
 @pytest.fixture
@@ -57,11 +49,6 @@ def checkout(store):
 
 def cancelled(number):
     return OrderStatus("cancelled")
-
-
-def mugs(store, location="main"):
-    level = store.level("MUG", location)
-    return level.on_hand, level.committed
 
 
 def test_reserve_replaces_the_basket(store, checkout):
@@ -235,12 +222,6 @@ def test_order_can_be_moved_to_the_checkout_once(store, checkout):
     assert mugs(store) == (3, 0)
 
 
-def archive(store, clock):
-    clock.minutes += 30 * 24 * 60
-    record = store.machine.last_record(store.seq)
-    store.execute([calls.Call((Archive(record.seq, fingerprint(record), 0),), None, print)])
-
-
 def test_ship_remembers_an_archived_parcel_of_an_order_that_has_grown(store, checkout, clock):
     checkout.reserve(1, {"MUG": 1})
     checkout.reserve(1, {"MUG": 2})
@@ -276,26 +257,6 @@ def test_rest_of_a_partly_shipped_order_can_be_replaced(store, checkout, clock):
     archive(store, clock)
     checkout.ship(1, {"MUG": 1, **VASE})
     assert (mugs(store), store.level("VASE").on_hand) == ((4, 0), 0)
-
-
-def test_order_cannot_outlive_the_record_of_its_parcel(checkout):
-    checkout.reserve(1, {"MUG": 1})
-    checkout.ship(1, {"MUG": 1})
-    with pytest.raises(ReservationClosed, match="new order number"):
-        checkout.reserve(1, {"MUG": 1, **VASE})
-
-
-def test_undone_shipment_does_not_count_as_shipped_but_a_return_does(store, checkout):
-    for number, reason in (1, "correction"), (2, "returned"):
-        checkout.reserve(number, VASE)
-        checkout.ship(number, VASE)
-        store.reverse(store.seq, reason=reason)
-    for call in checkout.reserve, checkout.ship:
-        with pytest.raises(ReservationClosed, match="undone"):
-            call(1, VASE)
-        call(2, VASE)
-    checkout.cancel(1)
-    assert store.available("VASE") == 1
 
 
 def test_reserve_skips_a_key_that_has_no_reservation(store, checkout):

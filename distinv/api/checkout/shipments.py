@@ -1,0 +1,138 @@
+"""The rules that keep a shipment from being booked a second time.
+
+A shop keeps repeating that an order has left. The books may lack those units because the shipment
+is new, but also because it was undone, is archived, or happened before the shop used the checkout.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+from msgspec.structs import replace
+
+from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.api.checkout.baskets import includes, summed
+from distinv.api.checkout.order_stock import Dispute, OrderStock
+from distinv.api.checkout.statements import Shipment, Statement
+from distinv.errors import InvalidRequest, ReservationClosed, UnknownReservation
+from distinv.inventory.protocol.rules import GRACE_US
+from distinv.model import datetime_of
+
+
+def suggests_correction(stock: OrderStock, statement: Statement) -> bool:
+    """Return whether the shop has taken a booked shipment back, or has moved it to a later time."""
+    if not stock.sales or not stock.shipped or stock.unshipped(statement.shipped):
+        return False
+    if statement.is_placed and not includes(statement.shipped, stock.shipped):
+        return statement.is_answer or not stock.open  # `reserve` never lists the shipped units.
+    booked_us = time_us_of(stock.sales[-1].at)
+    return any((each.time_us or 0) > booked_us + GRACE_US for each in statement.shipments)
+
+
+def with_dispute_settled(stock: OrderStock, statement: Statement) -> OrderStock:
+    """End a dispute if the shop has moved on. Raise ReservationClosed for its old answer."""
+    dispute = stock.dispute
+    is_shipped_again = False
+    for shipment in statement.shipments:
+        for line in stock.unshipped(shipment.total):
+            is_old = not statement.is_answer and shipment.time_us in stock.undone_times_us
+            if dispute is not None and line.sku in dispute.skus:
+                is_old |= _may_be_undone(shipment, dispute)
+                is_shipped_again = True
+            if is_old:
+                raise ReservationClosed(
+                    f"The shipment of {line.sku!r} for {stock.reference} was undone. Take the "
+                    "order back to `placed`. When the goods really leave, give that later time as "
+                    "`occurred_at`.",
+                    state="fulfilled",
+                )
+    if dispute is None:
+        return stock
+    if is_shipped_again or (statement.is_placed and statement.is_answer):
+        return evolve(stock, dispute=None)
+    if statement.is_placed:
+        return evolve(stock, dispute=replace(dispute, was_reserved=True))
+    return stock
+
+
+def _may_be_undone(shipment: Shipment, dispute: Dispute) -> bool:
+    if dispute.was_reserved:
+        return shipment.time_us in dispute.times_us
+    return shipment.time_us is None or shipment.time_us <= dispute.until_us
+
+
+async def with_earlier_shipments(
+    backend: Backend, stock: OrderStock, statement: Statement, since_us: int | None
+) -> OrderStock:
+    """Count the shipments as shipped that the stock already reflects. Raise if that is unknown."""
+    is_known = bool(stock.version if statement.is_answer else stock.reservations)
+    for shipment in statement.shipments:
+        parcel = stock.unshipped(shipment.total)
+        if not parcel:
+            continue
+        if is_known and not _precedes_reservations(shipment, stock):
+            break
+        if not await _is_in_stock(backend, shipment, since_us):
+            if not is_known:
+                await _check_is_new(backend, stock.reference, shipment, since_us)
+            break
+        stock = evolve(stock, shipped=summed(stock.shipped + parcel))
+    return stock
+
+
+def check_has_happened(backend: Backend, reference: str, shipment: Shipment) -> None:
+    """Reject a future time. Such a shipment would look new once its record is archived."""
+    if shipment.time_us is not None and shipment.time_us > backend.clock_us() + GRACE_US:
+        raise InvalidRequest(
+            f"The shipment of {reference} is dated {_text_of(shipment.time_us)}, which is in the "
+            "future. Report it when the goods have left, and check the time zone."
+        )
+
+
+def _precedes_reservations(shipment: Shipment, stock: OrderStock) -> bool:
+    if shipment.time_us is None:
+        return False
+    return shipment.time_us < time_us_of(stock.reservations[0].created_at)
+
+
+async def _is_in_stock(backend: Backend, shipment: Shipment, since_us: int | None) -> bool:
+    if shipment.time_us is None:
+        return False
+    if since_us is not None and shipment.time_us <= since_us:
+        return True
+    return await _is_archived(backend, shipment.time_us)
+
+
+async def _check_is_new(
+    backend: Backend, reference: str, shipment: Shipment, since_us: int | None
+) -> None:
+    """Reject the shipment of an unknown order, unless it cannot have been booked before."""
+    problem = f"Cannot ship {reference}: it was never reserved, or has been archived."
+    needed = []
+    if shipment.time_us is None:
+        needed.append("the time of the shipment as `occurred_at`")
+    if since_us is None:
+        needed.append("the time from which the shop has used the checkout as `since`")
+    if needed:
+        raise UnknownReservation(f"{problem} Give {', and '.join(needed)}.")
+    assert shipment.time_us is not None
+    if await _is_archived(backend, shipment.time_us - GRACE_US):  # The shop's clock may be ahead.
+        raise UnknownReservation(
+            f"{problem} It left within five minutes of the archive's end, so look for it there. "
+            "If it is missing, reserve the order and ship it again."
+        )
+
+
+async def _is_archived(backend: Backend, time_us: int) -> bool:
+    since = datetime_of(max(0, time_us))
+    query = query_builders.ledger(since=since, limit=1, newest_first=True, read="linearizable")
+    try:
+        await backend.query(query)
+    except InvalidRequest:  # The ledger refuses a start in archived history.
+        return True
+    return False
+
+
+def _text_of(time_us: int) -> str:
+    return datetime_of(time_us).isoformat(timespec="seconds")

@@ -1,0 +1,33 @@
+"""A clock and other helpers for the tests of `Checkout` on a store."""
+
+from __future__ import annotations
+
+from distinv import calls
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+from distinv.model import datetime_of
+
+
+class Clock:
+    minutes = 1
+
+    def __call__(self):
+        return self.minutes * 60_000_000
+
+    def later(self):
+        """Let enough time pass for a movement to be late, and return the new time."""
+        self.minutes += 10
+        return datetime_of(self())
+
+
+def archive(store, clock, seq=None):
+    """Let a month pass, and archive the commands up to `seq`, or all of them."""
+    clock.minutes += 30 * 24 * 60
+    if record := store.machine.last_record(seq or store.seq):
+        operation = Archive(record.seq, fingerprint(record), 0)
+        store.execute([calls.Call((operation,), None, print)])
+
+
+def mugs(store, location="main"):
+    level = store.level("MUG", location)
+    return level.on_hand, level.committed
