@@ -250,6 +250,16 @@ def test_correction_of_an_open_order_survives_archives(store, checkout, clock):
     assert mugs(store) == (2, 0)
 
 
+def test_correction_of_an_archived_reservation_is_not_subtracted(store, checkout, clock):
+    first = clock.later()
+    checkout.ship(1, ONE, occurred_at=first)
+    ship_and_undo(store, checkout, clock, TWO)
+    archive(store, clock, store.seq - 1)
+    for _ in range(2):
+        answer(checkout, "placed", TWO, shipped=ONE, occurred_at=first)
+        assert mugs(store) == (4, 1)
+
+
 def test_returned_units_still_count_as_shipped(store, checkout, clock):
     ship_and_undo(store, checkout, clock, TWO, reason="returned")
     checkout.reserve(1, TWO)

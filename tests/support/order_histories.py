@@ -209,7 +209,7 @@ class RandomShop:
             self.shelf -= contents
 
     def ship_by_mistake(self):
-        self.deliver(units=3)
+        self.deliver(units=12)  # Enough for all orders.
         if self.reconcile() or not (number := self.note_parcel()):
             return
         order = self.orders[number]

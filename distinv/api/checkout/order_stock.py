@@ -192,7 +192,7 @@ def _new_corrections(
     for entry in reversals:
         if entry.seq <= memo.reversals_to or not _undone_units(entry):
             continue
-        if not memo.number and "unknown" in entry.breakdown and entry.at <= first.created_at:
+        if "unknown" in entry.breakdown and entry.at <= first.created_at:
             continue  # The shipment's reservation is archived, so its units were never added.
         corrections.append(entry)
     return corrections
