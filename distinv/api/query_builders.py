@@ -729,6 +729,11 @@ def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[queries.Late
     return _prepare(queries.LatestCountsQuery(tuple(keys)), {}, _expect(queries.LatestCounts))
 
 
+def reversals(reference: str) -> PreparedQuery[tuple[int, ...]]:
+    """Find the seqs of the reversals that concern an order."""
+    return _prepare(queries.ReversalsQuery(reference), {}, lambda answer: tuple(answer.values))
+
+
 def _expect(kind: type[T]) -> Callable[[Any], T]:
     """Return a function that checks that a response has the type `kind`, and returns the
     response.

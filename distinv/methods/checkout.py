@@ -101,8 +101,9 @@ class Checkout:
             InvalidRequest: `occurred_at` is in the future, or a count makes it necessary to name
                 the location of a line that was not reserved.
             ReservationClosed: This shipment was undone. Call `reserve` first, or give a later time.
-            UnknownReservation: The order was never reserved, or has been archived, and
-                `occurred_at` or `since` is missing.
+                Or the units are already booked at another location.
+            UnknownReservation: The order was never reserved, or has been archived. Leave it to
+                `reconcile`.
         """
         await self._steps.ship(order, lines, occurred_at)
 

@@ -38,6 +38,7 @@ class Since:
     NOOP_REQUESTS = 3  # A follower can ask its leader for a no-op.
     PIPELINING = 3  # A snapshot's sender honors `SnapshotPull.size`, and accepts bursts.
     PROGRESS_REPORTS = 5  # A client keeps waiting after a `QueryFailed` with `IN_PROGRESS`.
+    REVERSALS_QUERY = 7
     SHORT_READS = 6  # `ShortQuery` and `ShortAnswer`.
     SHORTAGE_HINTS = 4
     STATE_COMPARISON = 4

@@ -59,7 +59,7 @@ def answer(checkout, *arguments, **facts):
         raise group.exceptions[0] from None
 
 
-@pytest.mark.parametrize("seed", sweep(range(200), default=4))
+@pytest.mark.parametrize("seed", sweep(range(200), default=4, always=[3]))
 def test_books_equal_the_shelf_after_a_random_history(seed, tmp_path):
     RandomShop(seed, tmp_path, Checkout).run(steps=60)
 
@@ -128,7 +128,7 @@ def test_parcel_before_go_live_is_never_booked(store, clock, is_reserved):
 @pytest.mark.parametrize("is_reserved_again", [False, True])
 def test_archived_parcel_is_not_shipped_again(store, checkout, clock, is_reserved_again):
     left = clock.later()
-    checkout.ship(1, TWO, occurred_at=left)
+    answer(checkout, "shipped", TWO, occurred_at=left)
     archive(store, clock)
     if is_reserved_again:
         checkout.reserve(1, TWO)
@@ -136,11 +136,41 @@ def test_archived_parcel_is_not_shipped_again(store, checkout, clock, is_reserve
     assert mugs(store) == (3, 0)
 
 
+def test_ship_does_not_take_an_archived_parcel_for_part_of_a_new_one(store, checkout, clock):
+    first = clock.later()
+    answer(checkout, "shipped", TWO, occurred_at=first)
+    archive(store, clock)
+    with pytest.raises(UnknownReservation, match="reconciler"):
+        checkout.ship(1, THREE, occurred_at=clock.later())
+    answer(checkout, "shipped", THREE, parcels=[(first, TWO), (clock.later(), ONE)])
+    assert mugs(store) == (2, 0)
+
+
+def test_released_cart_does_not_make_an_archived_parcel_look_new(store, checkout, clock):
+    checkout.reserve(1, TWO)
+    cart = store.reserve(ONE, reference=checkout.reference(1))
+    left = clock.later()
+    checkout.ship(1, TWO, occurred_at=left)
+    archive(store, clock, store.release(cart).version - 1)
+    with pytest.raises(UnknownReservation, match="archive's end"):
+        answer(checkout, "shipped", TWO, occurred_at=left)
+
+
+def test_order_whose_memo_does_not_fit_ships_but_is_not_reopened(store, checkout, monkeypatch):
+    monkeypatch.setattr("distinv.api.checkout.order_stock.MEMO_BYTES", 1)
+    checkout.reserve(1, ONE)
+    checkout.ship(1, ONE)
+    checkout.ship(1, TWO)
+    with pytest.raises(InvalidRequest, match="new order number"):
+        checkout.reserve(1, THREE)
+    assert mugs(store) == (3, 0)
+
+
 def test_fast_clock_does_not_make_an_archived_parcel_look_new(store, checkout, clock):
     now = clock.later()
     with pytest.raises(InvalidRequest, match="future"):
-        checkout.ship(1, TWO, occurred_at=now + timedelta(hours=1))
-    checkout.ship(1, TWO, occurred_at=now + timedelta(minutes=1))
+        answer(checkout, "shipped", TWO, occurred_at=now + timedelta(hours=1))
+    answer(checkout, "shipped", TWO, occurred_at=now + timedelta(minutes=1))
     archive(store, clock)
     with pytest.raises(UnknownReservation, match="archive's end"):
         answer(checkout, "shipped", TWO, occurred_at=now + timedelta(minutes=1))
@@ -151,6 +181,46 @@ def test_parcel_is_booked_although_the_rest_is_lacking(store, checkout):
     with pytest.raises(InsufficientStock, match="LAMP"):
         answer(checkout, "placed", {"MUG": 1, "LAMP": 1}, shipped=ONE)
     assert mugs(store) == (4, 0)
+
+
+# --- locations --------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def chain(store, clock):
+    store.put_location("north", sellable=True)
+    store.receive({"MUG": 5}, location="north")
+    return Checkout(store, "web", locations=["main", "north"], since=clock.later())
+
+
+def test_parcel_is_not_booked_again_at_another_location(store, chain):
+    chain.reserve(1, TWO)
+    chain.ship(1, ONE)
+    with pytest.raises(ReservationClosed, match="from 'main', not from 'north'"):
+        answer(chain, "placed", TWO, shipped=[Line("MUG", 1, "north")])
+    assert mugs(store, "north") == (5, 0)
+
+
+def test_parcel_leaves_from_the_location_of_its_line(store, chain):
+    chain.reserve(1, TWO)
+    answer(chain, "placed", [Line("MUG", 2, "north")], shipped=ONE)
+    assert (mugs(store), mugs(store, "north")) == ((5, 0), (4, 1))
+
+
+def test_preorder_takes_goods_that_arrive_at_another_location(store, chain):
+    chain.reserve(1, {"LAMP": 3}, preorder=True)
+    store.receive({"LAMP": 2}, location="north")
+    chain.ship(1, {"LAMP": 1})
+    answer(chain, "placed", {"LAMP": 3}, shipped={"LAMP": 1})
+    assert (store.level("LAMP").waiting, store.level("LAMP", "north").committed) == (1, 1)
+
+
+def test_preorder_with_a_location_keeps_waiting_there(store, chain):
+    orders = {"1": [Line("LAMP", 1, "main")], "2": {"LAMP": 1}, "3": {"LAMP": 1}}
+    for number, lines in orders.items():
+        chain.reserve(number, lines, preorder=True)
+    store.receive({"LAMP": 1}, location="north")
+    assert chain.reconcile(lambda number: OrderStatus("placed", orders[number])) == ["2"]
 
 
 # --- counts -----------------------------------------------------------------------------------
@@ -172,20 +242,17 @@ def test_each_parcel_is_compared_with_the_count(store, checkout, clock):
 def test_unreserved_parcel_can_have_emptied_the_shelf_before_a_count(store, checkout, clock):
     left = clock.later()
     count(store, clock, 0)
-    checkout.ship(1, {"MUG": 5}, occurred_at=left)
+    answer(checkout, "shipped", {"MUG": 5}, occurred_at=left)
     store.receive(ONE)
     assert store.available("MUG") == 1
 
 
-def test_origin_of_a_late_parcel_is_not_guessed(store, clock):
-    store.put_location("north", sellable=True)
-    store.receive({"MUG": 5}, location="north")
-    checkout = Checkout(store, "web", locations=["main", "north"], since=clock.later())
+def test_origin_of_a_late_parcel_is_not_guessed(store, chain, clock):
     left = clock.later()
     count(store, clock, 0)
     with pytest.raises(InvalidRequest, match="Give the line a location"):
-        checkout.ship(1, {"MUG": 5}, occurred_at=left)
-    checkout.ship(1, [Line("MUG", 5, "main")], occurred_at=left)
+        answer(chain, "shipped", {"MUG": 5}, occurred_at=left)
+    answer(chain, "shipped", [Line("MUG", 5, "main")], occurred_at=left)
     assert mugs(store, "north") == (5, 0)
 
 
@@ -238,6 +305,34 @@ def test_late_calls_do_not_cancel_the_correction_of_a_dated_shipment(store, chec
         checkout.ship(1, TWO, occurred_at=left)
 
 
+def test_late_reserve_does_not_revive_the_old_time_of_an_undated_shipment(store, checkout, clock):
+    left = clock.later()
+    ship_and_undo(store, checkout, clock, TWO)
+    checkout.reserve(1, TWO)
+    with pytest.raises(ReservationClosed, match="undone"):
+        answer(checkout, "shipped", TWO, occurred_at=left)
+
+
+def test_partial_corrections_with_other_references_are_found(store, checkout):
+    checkout.reserve(1, THREE)
+    checkout.ship(1, TWO)
+    sale = store.seq
+    for ticket in "ticket-1", "ticket-2":
+        store.reverse(sale, ONE, reason="correction", reference=ticket)
+    store.reverse(store.seq, reference="ticket-3")
+    checkout.reserve(1, THREE)
+    assert mugs(store) == (4, 2)
+
+
+def test_correction_survives_an_archive_while_its_goods_are_lacking(store, checkout, clock):
+    ship_and_undo(store, checkout, clock, THREE)
+    store.ship({"MUG": 4})
+    for _ in range(2):
+        with pytest.raises(InsufficientStock):
+            answer(checkout, "placed", THREE)
+        archive(store, clock)
+
+
 def test_correction_of_an_open_order_survives_archives(store, checkout, clock):
     ship_and_undo(store, checkout, clock, THREE)
     for seq in store.seq - 1, None:  # First the shipment, and then its correction too.
@@ -252,7 +347,7 @@ def test_correction_of_an_open_order_survives_archives(store, checkout, clock):
 
 def test_correction_of_an_archived_reservation_is_not_subtracted(store, checkout, clock):
     first = clock.later()
-    checkout.ship(1, ONE, occurred_at=first)
+    answer(checkout, "shipped", ONE, occurred_at=first)
     ship_and_undo(store, checkout, clock, TWO)
     archive(store, clock, store.seq - 1)
     for _ in range(2):
@@ -383,6 +478,7 @@ def test_requests_of_an_order(store, checkout, clock, requests_of, length):
     assert checkout.sellable(1, basket) == basket
     assert requests_of(checkout.sellable, 1, basket) == 3
     assert requests_of(checkout.reserve, 1, basket) == 2
+    assert requests_of(checkout.ship, 1, basket, occurred_at=clock.later()) == 2
     assert requests_of(checkout.ship, 1, basket, occurred_at=clock.later()) == 2
 
 

@@ -157,6 +157,7 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "available": q.AvailableQuery("MUG", None),
         "available at location": q.AvailableQuery("MUG", ("main",)),
         "surplus": q.SurplusQuery("MUG", None, 1),
+        "reversals": q.ReversalsQuery("order"),
         "sellable": q.SellableQuery(("MUG", "MUG-LOW"), None, 1),
         "sellable at location": q.SellableQuery(("MUG", "MUG-LOW"), ("main",), 0),
         "item": q.ItemQuery("MUG"),

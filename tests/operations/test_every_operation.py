@@ -448,6 +448,7 @@ def query_examples():
         queries.UnknownNamesQuery(("A",), ("main",)),
         queries.UncountedSinceQuery(1, "", None, 10, 0),
         queries.LatestCountsQuery((("A", "main"),)),
+        queries.ReversalsQuery("order"),
     ]
 
 

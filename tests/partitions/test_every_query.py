@@ -82,6 +82,7 @@ REJECTED = [
     q.UncountedQuery(1, "", None, 1),
     q.UncountedSinceQuery(1, "", None, 1, 0),
     q.ThresholdsQuery(None, 1),
+    q.ReversalsQuery("order"),
     q.FormerUnitsQuery(()),
 ]
 

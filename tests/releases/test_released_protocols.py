@@ -28,7 +28,12 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {"outcomes.ReservationRow.memo", "queries.Numbers", "queries.SellableQuery"}
+UNRELEASED: set[str] = {
+    "outcomes.ReservationRow.memo",
+    "queries.Numbers",
+    "queries.ReversalsQuery",
+    "queries.SellableQuery",
+}
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {

@@ -21,6 +21,7 @@ from distinv import (
     OutcomeUnknown,
     Refused,
     ReservationClosed,
+    UnknownReservation,
 )
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
@@ -137,7 +138,7 @@ class RandomShop:
         self.is_flaky = True
         try:
             call()
-        except* (InsufficientStock, ReservationClosed, OutcomeUnknown):
+        except* (InsufficientStock, ReservationClosed, UnknownReservation, OutcomeUnknown):
             pass
         self.is_flaky = False
 

@@ -78,6 +78,10 @@ def is_matched_by(basket: Basket, lines: Basket) -> bool:
     return demand.take(lines) == lines and not demand.rest()
 
 
+def unlocated(lines: Basket) -> Basket:
+    return tuple(Line(line.sku, line.quantity) for line in lines)
+
+
 def negated(lines: Iterable[Line]) -> Basket:
     return tuple(evolve(line, quantity=-line.quantity) for line in lines)
 

@@ -111,4 +111,4 @@ class OrderChange:
         memo = msgspec.structs.replace(
             memo, number=memo.number + 1, last_id=stock.last_id, open_ids=tuple(open_ids)
         )
-        return msgspec.msgpack.encode(memo)
+        return memo.encode()

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
+from typing import Any
 
 import msgspec
 from attrs import frozen
@@ -13,8 +16,11 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.checkout.baskets import Basket, negated, netted, without
+from distinv.api.history.features import Feature, supports
 from distinv.api.history.names import CORRECTION
 from distinv.api.memos import WithMemo, list_with_memos
+from distinv.errors import TooManyLines, VersionMismatch
+from distinv.inventory.protocol.commands import MEMO_BYTES
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import LedgerEntry, Line, Reservation
 
@@ -25,8 +31,6 @@ class Dispute(msgspec.Struct, frozen=True, array_like=True):
     skus: tuple[str, ...]
     until_us: int
     """A shipment up to this time may be one of those that were undone."""
-    times_us: tuple[int, ...]
-    """The times that the shop gave for those shipments."""
     was_reserved: bool = False
     """Whether the shop has called `reserve` since. Unlike an answer, that call may be late."""
 
@@ -46,6 +50,19 @@ class Memo(msgspec.Struct, frozen=True, array_like=True):
     open_ids: tuple[int, ...] = ()
     reversals_to: int = 0
     dispute: Dispute | None = None
+
+    @classmethod
+    def decode(cls, data: bytes) -> Memo:
+        return msgspec.msgpack.decode(zlib.decompress(data), type=cls)
+
+    def encode(self) -> bytes:
+        data = zlib.compress(msgspec.msgpack.encode(self))
+        if len(data) > MEMO_BYTES:
+            raise TooManyLines(
+                f"The order has shipped {len(self.carried)} lines, which are too many to continue "
+                "it. Use a new order number for its other goods."
+            )
+        return data
 
     def covers(self, reservation: Reservation) -> bool:
         return reservation.id <= self.last_id and reservation.id not in self.open_ids
@@ -67,7 +84,6 @@ class OrderStock:
     """Seq of the last correction that `shipped` takes into account."""
     memo: Memo = Memo()  # noqa: RUF009
     memo_holders: tuple[int, ...] = ()
-    sales: tuple[LedgerEntry, ...] = ()
     undone_times_us: tuple[int, ...] = ()
     """The times that the shop gave for the sales that were undone, even if it took them back."""
 
@@ -110,15 +126,11 @@ async def read_reservations(backend: Backend, reference: str) -> tuple[Reservati
     return tuple(row.reservation for row in await _read_rows(backend, reference))
 
 
-async def read_order(backend: Backend, reference: str, *, search: bool = False) -> OrderStock:
-    """Read an order, with a single query if it has shipped nothing.
-
-    With `search`, also find the corrections that were given a reference of their own. That reads
-    all entries of the shipped items since their shipment.
-    """
+async def read_order(backend: Backend, reference: str) -> OrderStock:
+    """Read an order, with a single query if it has shipped nothing."""
     rows = await _read_rows(backend, reference)
     reservations = tuple(row.reservation for row in rows)
-    memos = {row.id: msgspec.msgpack.decode(row.memo, type=Memo) for row in rows if row.memo}
+    memos = {row.id: Memo.decode(row.memo) for row in rows if row.memo}
     memo = max(memos.values(), key=lambda memo: memo.number, default=Memo())
     booked = [Line(*line) for line in memo.carried]
     for reservation in reservations:
@@ -129,7 +141,7 @@ async def read_order(backend: Backend, reference: str, *, search: bool = False) 
     reversals: list[LedgerEntry] = []
     corrections: list[LedgerEntry] = []
     if booked or memos:
-        sales, reversals = await _read_ledger(backend, reference, search)
+        sales, reversals = await _read_ledger(backend, reference)
         corrections = _new_corrections(reversals, memo, reservations[0])
     undone = [Line(entry.sku, _undone_units(entry), entry.location) for entry in corrections]
     return OrderStock(
@@ -141,7 +153,6 @@ async def read_order(backend: Backend, reference: str, *, search: bool = False) 
         reversals_to=max([entry.seq for entry in corrections], default=memo.reversals_to),
         memo=memo,
         memo_holders=tuple(holder for holder in memos if memos[holder] == memo),
-        sales=tuple(sales),
         undone_times_us=tuple(_undone_times(sales, reversals)),
     )
 
@@ -156,33 +167,32 @@ async def _read_rows(backend: Backend, reference: str) -> list[WithMemo]:
 
 
 async def _read_ledger(
-    backend: Backend, reference: str, search: bool
+    backend: Backend, reference: str
 ) -> tuple[list[LedgerEntry], list[LedgerEntry]]:
-    """Return an order's sales and their reversals."""
-    ledger = partial(query_builders.ledger, read="linearizable")
-    entries = [entry async for entry in paging.rows(backend, partial(ledger, reference=reference))]
+    """Return an order's sales and their reversals. Without any reversals, both may be empty."""
+    seqs: tuple[int, ...] = ()
+    if supports(backend, Feature.REVERSALS_QUERY):
+        with suppress(VersionMismatch, TooManyLines):
+            seqs = await backend.query(query_builders.reversals(reference))
+            if not seqs:
+                return [], []
+    entries = await _entries(backend, reference=reference)
     sales = [entry for entry in entries if entry.kind == "fulfill"]
+    own_seqs = {*seqs, *(sale.seq for sale in sales)}
     # A clerk may have booked and undone other movements under the order's reference.
-    others = {entry.seq for entry in entries if not entry.reverses} - {sale.seq for sale in sales}
-    others -= {entry.seq for entry in entries if entry.reverses}
-    reversals = [entry for entry in entries if entry.reverses and entry.reverses not in others]
-    if search:
-        reversals += await _search_reversals(backend, sales, {entry.seq for entry in reversals})
+    other_seqs = {entry.seq for entry in entries if entry.kind == "ship"} - own_seqs
+    reversals = [entry for entry in entries if entry.reverses and entry.reverses not in other_seqs]
+    for seq in sorted(
+        set(seqs) - {entry.seq for entry in reversals}
+    ):  # These have other references.
+        command = await _entries(backend, since=seq, until=seq)
+        reversals += [entry for entry in command if entry.reverses in own_seqs]
     return sales, reversals
 
 
-async def _search_reversals(
-    backend: Backend, sales: Sequence[LedgerEntry], known_seqs: set[int]
-) -> list[LedgerEntry]:
-    found = []
-    own_seqs = known_seqs | {sale.seq for sale in sales}
-    for sku in dict.fromkeys(sale.sku for sale in sales):
-        listing = partial(query_builders.ledger, sku=sku, since=sales[0].seq, read="linearizable")
-        async for entry in paging.rows(backend, listing):
-            if entry.reverses in own_seqs and entry.seq not in known_seqs:
-                own_seqs.add(entry.seq)  # A reversal can be reversed too.
-                found.append(entry)
-    return found
+async def _entries(backend: Backend, **filters: Any) -> list[LedgerEntry]:
+    rows = paging.rows(backend, partial(query_builders.ledger, read="linearizable", **filters))
+    return [entry async for entry in rows]
 
 
 def _new_corrections(
@@ -227,9 +237,7 @@ def _dispute(
         until_us = min(until_us, time_us_of(sales[-1].at) + GRACE_US)
     for sale in sales:
         until_us = max(until_us, time_us_of(sale.occurred_at or sale.at))
-    times_us = _undone_times(sales, corrections)
     if earlier is not None:
-        times_us.update(earlier.times_us)
         skus.update(earlier.skus)
         until_us = max(until_us, earlier.until_us)
-    return Dispute(tuple(sorted(skus)), until_us, tuple(sorted(times_us)))
+    return Dispute(tuple(sorted(skus)), until_us)

@@ -31,23 +31,20 @@ from attrs import evolve, frozen
 
 from distinv.api import calls
 from distinv.api.checkout import shipments
-from distinv.api.checkout.baskets import Basket, Demand, includes, is_matched_by, without
-from distinv.api.checkout.order_change import Operations, OrderChange
-from distinv.api.checkout.order_stock import OrderStock, lines_of, read_order, read_reservations
+from distinv.api.checkout.baskets import Basket, Demand, includes, is_matched_by, unlocated, without
+from distinv.api.checkout.order_change import OrderChange
+from distinv.api.checkout.order_stock import OrderStock, lines_of, read_order
+from distinv.api.checkout.order_writer import OrderWriter, Overtaken
 from distinv.api.checkout.statements import Shipment, Statement
 from distinv.api.checkout.supply import Supply
 from distinv.api.history.reading import read_command
 from distinv.errors import (
-    IdempotencyKeyReused,
     InsufficientStock,
     Refused,
-    Rejected,
     ReservationClosed,
     StaleVersion,
-    UnknownReservation,
-    VersionMismatch,
 )
-from distinv.model import Receipt, Reservation, datetime_of
+from distinv.model import Reservation, datetime_of
 
 
 @frozen
@@ -59,10 +56,6 @@ class Shop:
     since_us: int | None
 
 
-class _Overtaken(Exception):
-    """The order has changed since it was read."""
-
-
 class Settlement:
     def __init__(self, shop: Shop, reference: str, statement: Statement) -> None:
         self._shop = shop
@@ -70,20 +63,35 @@ class Settlement:
         self._backend = shop.supply.backend
         self._reference = reference
         self._statement = statement
-        self._known_seq = statement.read_at
-        self.has_changed_stock = False
+        self._writer = OrderWriter(self._backend)
+
+    @property
+    def has_changed_stock(self) -> bool:
+        return self._writer.has_changed_stock
 
     async def run(self) -> None:
         """Settle the order. Raises StaleVersion if an answer to a reconciler is outdated."""
         is_done = False
         while not is_done:
-            with suppress(_Overtaken):
+            with suppress(Overtaken):
                 is_done = await self._step()
 
     async def _step(self) -> bool:
         """Read the order and send the next command. Return whether no other one is needed."""
-        booked = await self._read()
-        stock = await self._accept_shipments(booked)
+        stock = await self._read()
+        try:
+            stock = shipments.with_dispute_settled(stock, self._statement)  # Invariant 7.
+            return await self._advance(stock)
+        except Refused:
+            # The problem may outlast a correction's entries in the ledger.
+            await self._writer.send(OrderChange(stock))
+            raise
+
+    async def _advance(self, booked: OrderStock) -> bool:
+        shipments.check_locations_agree(booked, self._statement)
+        stock = await shipments.with_earlier_shipments(  # Invariant 8.
+            self._backend, booked, self._statement, self._shop.since_us
+        )
         lines = self._statement.lines
         if lines is None and stock.shipped != booked.shipped:
             lines = booked.shipped + lines_of(stock.open)  # This releases the earlier shipment.
@@ -99,18 +107,20 @@ class Settlement:
             if stock.unshipped(shipment.total):
                 return await self._ship(stock, shipment)
         if lines is not None:
-            await self._reserve(stock, stock.unshipped(lines))
+            wanted = stock.unshipped(lines)
+            if await self._try_other_locations(stock, wanted):
+                return False
+            await self._reserve(stock, wanted)
         return True
 
     # --- reading ------------------------------------------------------------------------------
 
     async def _read(self) -> OrderStock:
         stock = await read_order(self._backend, self._reference)
-        if shipments.suggests_correction(stock, self._statement):
-            stock = await read_order(self._backend, self._reference, search=True)
-        if self._known_seq is None:
+        read_at = self._statement.read_at
+        if read_at is None:
             return stock
-        if stock.version > self._known_seq:  # Invariant 3.
+        if stock.version > (self._writer.last_seq or read_at):  # Invariant 3.
             raise StaleVersion(
                 f"{self._reference} has changed since it was read. Read it again, and only then "
                 "look up its status.",
@@ -125,17 +135,6 @@ class Settlement:
 
     def _all_units(self) -> Basket:
         return self._statement.lines or self._statement.shipped
-
-    async def _accept_shipments(self, stock: OrderStock) -> OrderStock:
-        """Check the stated shipments by invariants 7 and 8."""
-        try:
-            stock = shipments.with_dispute_settled(stock, self._statement)
-        except ReservationClosed:
-            await self._send(OrderChange(stock))  # The dispute may outlast the ledger's entries.
-            raise
-        return await shipments.with_earlier_shipments(
-            self._backend, stock, self._statement, self._shop.since_us
-        )
 
     async def _is_in_grace(self, stock: OrderStock) -> bool:
         """Return whether the statement would correct a basket that has just been changed."""
@@ -153,21 +152,22 @@ class Settlement:
     async def _ship(self, stock: OrderStock, shipment: Shipment) -> bool:
         """Take the next step for a shipment. Return whether that has settled the order."""
         shipments.check_has_happened(self._backend, self._reference, shipment)
-        if missing := stock.missing(shipment.total):
+        parcel = _as_ordered(stock, shipment.total, self._statement.lines or ())
+        if missing := without(parcel, lines_of(stock.open)):
             await self._cover(stock, missing, shipment.time_us)
             return False
         occurred_at = None if shipment.time_us is None else datetime_of(shipment.time_us)
         change = OrderChange(stock)
-        parcel = Demand(stock.unshipped(shipment.total))
+        demand = Demand(parcel)
         for reservation in stock.open:
-            change.fulfill(reservation, parcel.take(reservation.lines), occurred_at)
+            change.fulfill(reservation, demand.take(reservation.lines), occurred_at)
         is_last = not without(self._statement.shipped, shipment.total)
         if is_last and change.ends_order and await self._try_to_grow(stock):
             return False
         try:
-            await self._send(change)
-        except VersionMismatch:
-            if not await self._merge(stock):
+            await self._writer.send(change)
+        except InsufficientStock:
+            if not await self._try_other_locations(stock, parcel):
                 raise
             return False
         if self._statement.lines is None:
@@ -182,14 +182,14 @@ class Settlement:
         is_ordinary = not stock.reversals_to and time_us is None
         try:
             change = await self._extended(stock, _unchanged(stock), lines, keep=0)
-            await self._send(change, needs_memo=not is_ordinary)
+            await self._writer.send(change, needs_memo=not is_ordinary)
         except InsufficientStock:
             located = await self._supply.shippable(lines, counted)
             if without(lines, located):
                 raise
             change = OrderChange(stock)
             change.create(calls.backorder(located, reference=self._reference))
-            await self._send(change)
+            await self._writer.send(change)
 
     async def _try_to_grow(self, stock: OrderStock) -> bool:
         """Reserve the rest of an order before a parcel ends its reservation, which saves a memo."""
@@ -197,22 +197,9 @@ class Settlement:
         if not missing or not self._statement.is_answer:
             return False
         try:
-            await self._send(await self._extended(stock, _unchanged(stock), missing, keep=0))
+            await self._writer.send(await self._extended(stock, _unchanged(stock), missing, keep=0))
         except Refused:
             return False  # The parcel is booked first, and a later step reports the problem.
-        return True
-
-    async def _merge(self, stock: OrderStock) -> bool:
-        """Keep invariant 6 for an order of several carts, on servers that have no memos."""
-        committed = [each for each in stock.open if each.state == "committed"]
-        if len(committed) < 2:
-            return False
-        first, *others = committed
-        change = OrderChange(stock)
-        for reservation in others:
-            change.keep(reservation, ())
-        change.keep(first, lines_of(committed))
-        await self._send(change)
         return True
 
     # --- reserving ----------------------------------------------------------------------------
@@ -227,11 +214,31 @@ class Settlement:
         keep = 0 if statement.is_answer else self._shop.keep
         try:
             change = await self._extended(stock, shares, missing, keep)
-            await self._send(change, renews=not statement.is_answer)  # Invariant 2.
+            await self._writer.send(change, renews=not statement.is_answer)  # Invariant 2.
         except InsufficientStock:
             if not (statement.may_wait and missing):
                 raise
             await self._wait_for(stock, shares, missing, keep)
+
+    async def _try_other_locations(self, stock: OrderStock, wanted: Basket) -> bool:
+        """Reserve wanted units that wait at one location, but have arrived at another."""
+        if len(self._supply.locations) < 2:
+            return False
+        demand = Demand(wanted)
+        shares = _unchanged(stock)
+        for index, reservation in enumerate(stock.open):
+            if reservation.state != "waiting":
+                demand.take(reservation.lines)
+                continue
+            fixed = tuple(line for line in demand.rest() if line.location)
+            movable = without(demand.take(reservation.lines), fixed)
+            lacking = without(movable, await self._supply.arrived(reservation))
+            if found := await self._supply.available(unlocated(lacking), keep=0):
+                moved = Demand(unlocated(found)).take(lacking)
+                shares[index] = evolve(shares[index], lines=without(reservation.lines, moved))
+                await self._writer.send(await self._extended(stock, shares, found, keep=0))
+                return True
+        return False
 
     async def _share_of(self, reservation: Reservation, demand: Demand) -> _Share:
         """Decide what a reservation keeps of an order's demand, and whether it is committed."""
@@ -254,7 +261,7 @@ class Settlement:
             if lacking := self._supply.at_first_location(without(missing, available)):
                 change.create(calls.backorder(lacking, reference=self._reference))
             try:
-                return await self._send(change)
+                return await self._writer.send(change)
             except InsufficientStock:
                 if not available:
                     raise
@@ -289,54 +296,6 @@ class Settlement:
         located = await self._supply.available(lines, keep)
         return () if without(lines, located) else located
 
-    # --- sending ------------------------------------------------------------------------------
-
-    async def _send(
-        self, change: OrderChange, *, renews: bool = False, needs_memo: bool = True
-    ) -> None:
-        """Apply a change, or raise _Overtaken. With `renews`, even an empty one is sent."""
-        plain = change.without_memo()
-        try:
-            await self._send_fenced(change, change.operations(), renews)
-        except VersionMismatch:
-            # Servers before protocol 7 have no memos, so they can serve only the simple cases.
-            if needs_memo and plain and not change.ends_order:
-                raise
-            await self._send_fenced(change, plain, renews)
-        if plain:
-            self.has_changed_stock = True
-
-    async def _send_fenced(self, change: OrderChange, operations: Operations, renews: bool) -> None:
-        """Send operations that take effect only if the order is as it was read (invariant 1)."""
-        stock = change.stock
-        if not (operations or (renews and stock.open)):
-            return
-        try:
-            if stock.open:
-                receipt = await self._backend.send(calls.execute(change.fence() + operations), None)
-            else:
-                receipt = await self._send_with_key(stock, operations)
-        except (Rejected, UnknownReservation):
-            await self._check_unchanged(stock)
-            raise
-        if self._known_seq is not None:
-            self._known_seq = receipt.seq
-
-    async def _send_with_key(self, stock: OrderStock, operations: Operations) -> Receipt:
-        key = stock.next_key
-        while True:
-            with suppress(IdempotencyKeyReused):
-                command = calls.execute(operations, idempotency_key=key)
-                receipt = await self._backend.send(command, None)
-                if not receipt.replayed:
-                    return receipt
-            await self._check_unchanged(stock)
-            key += "+"  # The key has outlived its reservation, as it may after a salvage.
-
-    async def _check_unchanged(self, stock: OrderStock) -> None:
-        if await read_reservations(self._backend, self._reference) != stock.reservations:
-            raise _Overtaken
-
 
 @frozen
 class _Share:
@@ -355,6 +314,16 @@ class _Share:
 
 def _unchanged(stock: OrderStock) -> list[_Share]:
     return [_Share(each, each.lines, is_firm=each.state == "committed") for each in stock.open]
+
+
+def _as_ordered(stock: OrderStock, total: Basket, lines: Basket) -> Basket:
+    """Return the unbooked units of a shipment, at the locations that the order's lines name."""
+    parcel = Demand(stock.unshipped(total))
+    wanted = stock.unshipped(lines)
+    flexible = {line.sku for line in wanted if not line.location}
+    fixed = Demand(line for line in wanted if line.sku not in flexible)
+    reserved = fixed.take(lines_of(stock.open))
+    return parcel.take(reserved + fixed.rest()) + parcel.rest()
 
 
 def _holds_exactly(stock: OrderStock, basket: Basket) -> bool:

@@ -12,22 +12,12 @@ from msgspec.structs import replace
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import includes, summed
+from distinv.api.checkout.baskets import Demand, summed, without
 from distinv.api.checkout.order_stock import Dispute, OrderStock
 from distinv.api.checkout.statements import Shipment, Statement
 from distinv.errors import InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import datetime_of
-
-
-def suggests_correction(stock: OrderStock, statement: Statement) -> bool:
-    """Return whether the shop has taken a booked shipment back, or has moved it to a later time."""
-    if not stock.sales or not stock.shipped or stock.unshipped(statement.shipped):
-        return False
-    if statement.is_placed and not includes(statement.shipped, stock.shipped):
-        return statement.is_answer or not stock.open  # `reserve` never lists the shipped units.
-    booked_us = time_us_of(stock.sales[-1].at)
-    return any((each.time_us or 0) > booked_us + GRACE_US for each in statement.shipments)
 
 
 def with_dispute_settled(stock: OrderStock, statement: Statement) -> OrderStock:
@@ -38,7 +28,7 @@ def with_dispute_settled(stock: OrderStock, statement: Statement) -> OrderStock:
         for line in stock.unshipped(shipment.total):
             is_old = not statement.is_answer and shipment.time_us in stock.undone_times_us
             if dispute is not None and line.sku in dispute.skus:
-                is_old |= _may_be_undone(shipment, dispute)
+                is_old |= _may_be_undone(shipment, dispute, statement)
                 is_shipped_again = True
             if is_old:
                 raise ReservationClosed(
@@ -56,10 +46,26 @@ def with_dispute_settled(stock: OrderStock, statement: Statement) -> OrderStock:
     return stock
 
 
-def _may_be_undone(shipment: Shipment, dispute: Dispute) -> bool:
-    if dispute.was_reserved:
-        return shipment.time_us in dispute.times_us
-    return shipment.time_us is None or shipment.time_us <= dispute.until_us
+def _may_be_undone(shipment: Shipment, dispute: Dispute, statement: Statement) -> bool:
+    if shipment.time_us is None:
+        return not dispute.was_reserved
+    if dispute.was_reserved and not statement.is_answer:
+        return False
+    return shipment.time_us <= dispute.until_us
+
+
+def check_locations_agree(stock: OrderStock, statement: Statement) -> None:
+    """Reject units that look new only because they were booked at another location."""
+    stated = Demand(statement.shipped).take(stock.shipped)
+    elsewhere = {line.sku: line.location for line in without(stock.shipped, stated)}
+    for line in stock.missing(statement.shipped):
+        if line.sku in elsewhere:
+            raise ReservationClosed(
+                f"{line.sku!r} of {stock.reference} is booked as shipped from "
+                f"{elsewhere[line.sku]!r}, not from {line.location!r}. List those units too, or "
+                "undo that shipment.",
+                state="fulfilled",
+            )
 
 
 async def with_earlier_shipments(
@@ -72,10 +78,11 @@ async def with_earlier_shipments(
         if not parcel:
             continue
         if is_known and not _precedes_reservations(shipment, stock):
+            await _check_record_is_whole(backend, stock, shipment)
             break
         if not await _is_in_stock(backend, shipment, since_us):
             if not is_known:
-                await _check_is_new(backend, stock.reference, shipment, since_us)
+                await _check_is_new(backend, stock.reference, statement, shipment, since_us)
             break
         stock = evolve(stock, shipped=summed(stock.shipped + parcel))
     return stock
@@ -105,10 +112,12 @@ async def _is_in_stock(backend: Backend, shipment: Shipment, since_us: int | Non
 
 
 async def _check_is_new(
-    backend: Backend, reference: str, shipment: Shipment, since_us: int | None
+    backend: Backend, reference: str, statement: Statement, shipment: Shipment, since_us: int | None
 ) -> None:
     """Reject the shipment of an unknown order, unless it cannot have been booked before."""
     problem = f"Cannot ship {reference}: it was never reserved, or has been archived."
+    if statement.lines is None:  # The one time of `ship` says nothing about earlier parcels.
+        raise UnknownReservation(f"{problem} Name it in the reconciler's `orders`.")
     needed = []
     if shipment.time_us is None:
         needed.append("the time of the shipment as `occurred_at`")
@@ -121,6 +130,17 @@ async def _check_is_new(
         raise UnknownReservation(
             f"{problem} It left within five minutes of the archive's end, so look for it there. "
             "If it is missing, reserve the order and ship it again."
+        )
+
+
+async def _check_record_is_whole(backend: Backend, stock: OrderStock, shipment: Shipment) -> None:
+    """Reject an old shipment of an order of which only a released cart may be left."""
+    if shipment.time_us is None or stock.open or stock.memo.number or stock.shipped:
+        return
+    if await _is_archived(backend, shipment.time_us):
+        raise UnknownReservation(
+            f"Cannot ship {stock.reference}: it left before the archive's end, so look for it "
+            "there. If it is missing, reserve the order and ship it again."
         )
 
 

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import Basket
+from distinv.api.checkout.baskets import Basket, unlocated
 from distinv.api.history.counts import latest_counts
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.rules import GRACE_US
@@ -40,6 +40,8 @@ class Supply:
         return tuple(located)
 
     def at_first_location(self, lines: Basket) -> Basket:
+        if not self.locations and not all(line.location for line in lines):
+            raise InvalidRequest("The checkout has no locations, so every line needs its own.")
         return tuple(
             Line(line.sku, line.quantity, line.location or self.locations[0]) for line in lines
         )
@@ -122,16 +124,18 @@ class Supply:
         return left
 
     async def ready(self, backorders: Sequence[Reservation]) -> list[Reservation]:
-        """Given all backorders, oldest first, return those whose goods are there."""
-        lines = [line for backorder in backorders for line in backorder.lines]
-        levels = await self._levels(self._candidates(lines))
+        """Given all backorders, oldest first, return those for which goods may be reserved."""
+        lines = tuple(line for backorder in backorders for line in backorder.lines)
+        levels = await self._levels(self._candidates(lines + unlocated(lines)))
         left = {key: _free_units(level) for key, level in levels.items()}
         ready = []
         for backorder in backorders:
-            keys = self._candidates(backorder.lines)
-            for key, line in zip(keys, backorder.lines, strict=True):
+            lacking = []
+            for key, line in zip(self._candidates(backorder.lines), backorder.lines, strict=True):
                 left[key] -= line.quantity
-            if all(left[key] >= 0 for key in keys):
+                if left[key] < 0:
+                    lacking.append(Line(line.sku, line.quantity))
+            if not lacking or any(levels[key].available for key in self._candidates(lacking)):
                 ready.append(backorder)
         return ready
 

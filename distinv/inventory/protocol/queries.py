@@ -446,6 +446,19 @@ class SellableQuery(BaseQuery, frozen=True, tag=26):
         check_bound("keep", self.keep, limits)
 
 
+@query(right="read", routing=QueryRouting.REJECTED)
+class ReversalsQuery(BaseQuery, frozen=True, tag=27):
+    """List the seqs of the reversals that have a reference, or that undo a `fulfill` with it.
+
+    The reversals of those reversals are listed too.
+    """
+
+    reference: str
+
+    def check(self, limits: Limits) -> None:
+        check_text("A reference", self.reference, limits.reference_chars)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:

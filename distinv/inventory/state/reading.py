@@ -71,6 +71,7 @@ from distinv.inventory.protocol.queries import (
     ReservationsQuery,
     Resolved,
     ResolveQuery,
+    ReversalsQuery,
     SellableQuery,
     SurplusQuery,
     Thresholds,
@@ -102,6 +103,7 @@ from distinv.inventory.state.listing import (
 )
 from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import SkippedRange, count_back, is_lost
+from distinv.inventory.state.order_reversals import reversals_of
 from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.recent_counts import RecentCounts
 from distinv.inventory.state.sellable_stock import sellable_stock
@@ -314,6 +316,11 @@ class Reader:
         facts = self.facts if self._client_protocol >= Since.LEDGER_FACTS else None
         return ledger_page(self._tables, query, self.seq, self._limits, self.skipped_ranges, facts)
 
+    def reversals(self, query: ReversalsQuery) -> Numbers:
+        self._tables.write()
+        most = self._limits.page_rows
+        return Numbers(self.seq, reversals_of(self._tables.ledger, query.reference, self.seq, most))
+
     def former_units(self, query: FormerUnitsQuery) -> FormerUnits:
         self._tables.write()
         finder = FormerUnitFinder(self._tables)
@@ -518,6 +525,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     PastLevelListQuery: Reader.past_level_list,
     LedgerQuery: Reader.ledger,
     LedgerUntilQuery: Reader.ledger,
+    ReversalsQuery: Reader.reversals,
     FormerUnitsQuery: Reader.former_units,
     ResolveQuery: Reader.resolve,
     DigestQuery: Reader.digest,
