@@ -6,9 +6,12 @@ number and basket, from which an order that was rolled back can be placed after 
 """
 
 import logging
+from datetime import timedelta
 
 from django.conf import settings
 from django.db import connection, transaction
+from django.db.models import Q
+from django.utils import timezone
 
 from distinv import OrderStatus, Unavailable
 from distinv.sync import Checkout, InventoryClient
@@ -24,7 +27,7 @@ inventory = InventoryClient(settings.DISTINV_CLUSTER, servers=settings.DISTINV_S
 
 
 def stock() -> Checkout:
-    return Checkout(inventory, "web")
+    return Checkout(inventory, "web", since=settings.CHECKOUT_SINCE)
 
 
 def stocked(basket: dict[str, int]) -> dict[str, int]:
@@ -93,9 +96,11 @@ def ship(number: str) -> Order:
     if order.state == State.PAID:
         lines = stocked(order.basket)
         stock().reserve(number, lines)  # This fails if the goods were released by hand and sold.
+        now = timezone.now()
         order.state = State.SHIPPED
+        order.shipped_at = now
         order.save()
-        transaction.on_commit(lambda: stock().ship(number, lines), robust=True)
+        transaction.on_commit(lambda: stock().ship(number, lines, occurred_at=now), robust=True)
     return order
 
 
@@ -124,15 +129,21 @@ def status_of(number: str) -> OrderStatus:
     if order.state == State.PAID:
         return OrderStatus("placed", stocked(order.basket))
     if order.state == State.SHIPPED:
-        return OrderStatus("shipped", stocked(order.basket))
+        return OrderStatus("shipped", stocked(order.basket), occurred_at=order.shipped_at)
     return OrderStatus("cancelled")
+
+
+def open_and_recent_orders() -> list[str]:
+    yesterday = timezone.now() - timedelta(days=1)
+    orders = Order.objects.filter(Q(state=State.PAID) | Q(changed_at__gt=yesterday))
+    return list(orders.order_by("changed_at").values_list("number", flat=True))
 
 
 def reconcile() -> bool:
     """Finish the work of failed requests, and return whether all of it succeeded."""
     are_payments_settled = reconcile_payments()
     try:
-        stock().reconcile(status_of, grace=0)
+        stock().reconcile(status_of, orders=open_and_recent_orders(), grace=0)
     except (ExceptionGroup, Unavailable):
         logger.exception("Some stock is left for the next run")
         return False

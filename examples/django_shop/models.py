@@ -13,6 +13,8 @@ class State(models.TextChoices):
 class Order(models.Model):
     number = models.TextField(primary_key=True)
     state = models.TextField(choices=State.choices, default=State.UNPAID)
+    changed_at = models.DateTimeField(auto_now=True)
+    shipped_at = models.DateTimeField(null=True)
     # These fields describe the attempt that was paid.
     payment = models.TextField(default="")
     basket = models.JSONField(default=dict)

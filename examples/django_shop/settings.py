@@ -1,6 +1,7 @@
 """Django settings. README.md lists the environment variables."""
 
 import os
+from datetime import UTC, datetime
 from pathlib import Path
 
 import django
@@ -10,6 +11,8 @@ PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 
 DISTINV_CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
 DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split() or None
+# Set this to the time from which your shop has booked all its shipments with `Checkout`.
+CHECKOUT_SINCE = datetime(2025, 1, 1, tzinfo=UTC)
 
 # Without a limit, one stuck request would stop the reconciler at its order.
 LOCK_TIMEOUT = "25s"

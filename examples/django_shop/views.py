@@ -32,6 +32,14 @@ def show(request: HttpRequest, number: str) -> JsonResponse:
     return respond(get_object_or_404(Order, number=number), 200)
 
 
+@transaction.non_atomic_requests
+@require_GET
+def sellable(request: HttpRequest, number: str) -> JsonResponse:
+    """Return the units that this order can get of each stocked product in its basket."""
+    skus = [sku for sku in request.GET.getlist("sku") if sku not in checkout.DOWNLOADS]
+    return JsonResponse(checkout.stock().sellable(number, skus))
+
+
 @require_POST
 def pay(request: HttpRequest, number: str) -> JsonResponse:
     basket, card = read_form(request)
@@ -94,6 +102,7 @@ class ErrorResponses(MiddlewareMixin):
 urlpatterns = [
     path("products/<sku>", product),
     path("orders/<slug:number>", show),
+    path("orders/<slug:number>/sellable", sellable),
     path("orders/<slug:number>/pay", pay),
     path("orders/<slug:number>/ship", ship),
     path("orders/<slug:number>/cancel", cancel),

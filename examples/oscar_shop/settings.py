@@ -1,9 +1,14 @@
 """Settings for a local trial. The database driver reads PGHOST, PGPORT, PGUSER and PGPASSWORD."""
 
 import os
+from datetime import UTC, datetime
 
 import oscar
 from oscar.defaults import *  # noqa: F403
+
+# Set this to the time from which your shop has booked all its shipments with `Checkout`.
+CHECKOUT_SINCE = datetime(2025, 1, 1, tzinfo=UTC)
+CHECKOUT_STATES = {"Shipped": "shipped", "Cancelled": "cancelled"}
 
 DATABASES = {
     "default": {
@@ -53,6 +58,7 @@ ROOT_URLCONF = "oscar_shop.urls"
 SECRET_KEY = "for a local trial only"
 SITE_ID = 1
 STATIC_URL = "/static/"
+USE_TZ = True
 
 OSCAR_INITIAL_ORDER_STATUS = "Placed"
 OSCAR_ORDER_STATUS_PIPELINE = {"Placed": ("Shipped", "Cancelled"), "Shipped": (), "Cancelled": ()}

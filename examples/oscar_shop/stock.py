@@ -1,3 +1,4 @@
+from django.conf import settings
 from django.db import transaction
 from oscar.apps.basket.models import Basket
 from oscar.apps.order.models import Order
@@ -6,8 +7,7 @@ from oscar.apps.partner.availability import StockRequired
 from distinv import InsufficientStock, Line, OrderStatus
 from distinv.sync import Checkout, InventoryClient
 
-checkout = Checkout(InventoryClient("shop"), "oscar")
-STATES = {"Shipped": "shipped", "Cancelled": "cancelled"}
+checkout = Checkout(InventoryClient("shop"), "oscar", since=settings.CHECKOUT_SINCE)
 
 
 def stocked(lines):
@@ -45,9 +45,7 @@ class ReservationMixin:
 def status_of(number):
     basket = Basket.objects.select_for_update().filter(id=number).first()  # Waits for `submit`.
     if order := Order.objects.filter(number=number).first():
-        return OrderStatus(STATES.get(order.status, "placed"), stocked(order.lines.all()))
+        at = order.status_changes.values_list("date_created", flat=True).first()  # The latest.
+        state = settings.CHECKOUT_STATES.get(order.status, "placed")
+        return OrderStatus(state, stocked(order.lines.all()), occurred_at=at)
     return OrderStatus("pending" if basket and basket.status == Basket.FROZEN else "cancelled")
-
-
-def reconcile():
-    return checkout.reconcile(status_of, grace=0)

@@ -20,11 +20,13 @@ from django.contrib.auth.models import User
 from django.core.management import call_command
 from django.db import connection
 from django.test import Client
+from django.utils import timezone
 from oscar.apps.order.models import Order
 from oscar.apps.payment.exceptions import RedirectRequired
 from oscar.test.factories import create_offer, create_product
 from oscar_shop import stock
 from oscar_shop.checkout import views
+from oscar_shop.reconciler import reconcile as run_reconciler
 from support.polling import eventually_blocking
 
 from distinv.sync import Checkout, InventoryClient
@@ -117,7 +119,7 @@ def state_of(product):
 
 
 def reconcile():
-    return Worker(stock.reconcile).result()
+    return Worker(run_reconciler).result()
 
 
 def set_status(customer, status):
@@ -196,7 +198,7 @@ def killed_worker_then_reconciler(product):
 def reconciler_during_payment(product):
     payment = Customer(product).pay(pause_before="handle_payment")
     assert state_of(product) == "reserved"
-    reconciler = Worker(stock.reconcile)
+    reconciler = Worker(run_reconciler)
     wait_for_blocked_worker()
     payment.resume()
     assert payment.result() == THANK_YOU
@@ -246,8 +248,24 @@ def abandoned_payment_page(product):
     assert state_of(product) == "available"
 
 
+def orders_that_were_never_reserved(product):
+    sent = new_product()
+    sent_before_go_live = new_product()
+    customers = [Customer(product), Customer(sent), Customer(sent_before_go_live)]
+    with patch.object(Checkout, "reserve"):
+        for customer in customers:
+            assert customer.pay().result() == THANK_YOU
+    set_status(customers[2], "Shipped")
+    with patch.object(stock, "checkout", Checkout(inventory, "oscar", since=timezone.now())):
+        set_status(customers[1], "Shipped")
+        reconcile()
+    assert state_of(product) == "reserved"
+    assert state_of(sent) == "shipped"
+    assert state_of(sent_before_go_live) == "available"
+
+
 def main():
-    stock.checkout = Checkout(inventory, "oscar")
+    stock.checkout = Checkout(inventory, "oscar", since=settings.CHECKOUT_SINCE)
     settings.DEBUG = False
     settings.ALLOWED_HOSTS = ["localhost"]
     settings.MIGRATION_MODULES = {app.label: None for app in apps.get_app_configs()}
@@ -266,6 +284,7 @@ def main():
         unstocked_lines,
         failed_email_then_deleted_account,
         abandoned_payment_page,
+        orders_that_were_never_reserved,
     ]:
         print(scenario.__name__, file=sys.stderr)
         scenario(new_product())

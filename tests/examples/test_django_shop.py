@@ -317,6 +317,23 @@ def test_order_whose_goods_were_released_by_hand_and_sold_can_only_be_cancelled(
     assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 200]
 
 
+def test_reconciler_books_the_orders_that_a_restored_inventory_lacks(store):
+    with InventoryStore() as lost, patch.object(checkout, "inventory", lost):
+        lost.put_item("MUG")
+        lost.receive({"MUG": 3})
+        assert [pay("ok", {"MUG": 1}, 1), pay("ok", {"MUG": 2}, 2), post("ship")] == [200] * 3
+    Order.objects.filter(number=2).update(changed_at=settings.CHECKOUT_SINCE)
+    assert checkout.reconcile()
+    assert (store.level("MUG").on_hand, store.level("MUG").committed) == (2, 2)
+
+
+def test_sellable_units_of_a_basket_include_those_of_its_failed_attempt(store):
+    fail_after("reserve", pay)
+    for number, vases in (1, 1), (2, 0):
+        response = browser().get(f"/orders/{number}/sellable?sku=MUG&sku=VASE&sku=EBOOK")
+        assert response.json() == {"MUG": 3, "VASE": vases}
+
+
 def test_retry_with_another_total_is_not_confirmed(store):
     assert pay("timeout") == 504
     with patch.object(checkout, "PRICE_CENTS", 4500):
