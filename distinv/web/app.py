@@ -37,6 +37,7 @@ from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import Reservation
 from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
+from distinv.web.checkouts import put_checkout
 from distinv.web.cluster import cluster
 from distinv.web.conditions import answer_query, etag_of, for_command, for_query
 from distinv.web.cors import SharedWithOrigins, checked_origins
@@ -65,7 +66,7 @@ from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 REQUESTS_MAX = 1_000
 """Maximum number of concurrent requests, not counting streams."""
 
-_ADDED = cluster, import_file, watch
+_ADDED = cluster, import_file, put_checkout, watch
 """Operations from other modules. Importing these modules registers the operations."""
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
@@ -206,7 +207,7 @@ def _pattern(path: str) -> str:
     if not path.endswith("}"):
         return path
     last_parameter = path.rpartition("{")[2].removesuffix("}")
-    if last_parameter in NUMBERS:
+    if last_parameter in (*NUMBERS, "shop"):  # A slash after a shop starts an order number.
         return path
     return path.removesuffix("}") + ":path}"
 
@@ -242,7 +243,7 @@ class _PathHandler:
 
         try:
             authorization = self._authorization(operation, request, headers)
-            sent = None if operation.method == "GET" else key_as_sent(headers)
+            sent = key_as_sent(headers) if operation.takes_key else None
         except RequestError as rejection:
             return await respond(error_response(rejection))
         key = None if sent is None else unquoted(sent)
@@ -391,7 +392,7 @@ async def _read(
 def _read_call(
     operation: Operation, request: Request, headers: Headers, client: InventoryClient
 ) -> Call:
-    """Parse the path, which has at most one name and one number, and the conditional headers."""
+    """Parse the path, which has at most one number, and the conditional headers."""
     name = ""
     number = "0"
     for parameter in operation.parts:
@@ -405,7 +406,10 @@ def _read_call(
         conditions = for_query(headers)
     else:
         conditions = for_command(headers, supported=operation.compares)
-    return Call(client, name, int(number), conditions, headers.get("last-event-id"))
+    last_event = headers.get("last-event-id")
+    return Call(
+        client, name, int(number), conditions, last_event, path_parameters=request.path_params
+    )
 
 
 def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:

@@ -129,7 +129,7 @@ def _parameters(operation: Operation, schemas: Schemas) -> list[dict[str, Any]]:
         parameters += _query(operation.query, schemas)
     # Admin requests are idempotent, so they need no key.
     is_admin = operation.path.startswith(("/cluster/", "/revocations/"))
-    if operation.method != "GET" and not is_admin:
+    if operation.takes_key and not is_admin:
         parameters.append(_KEY)
     if operation.compares or _is_conditional_read(operation):
         parameters += _CONDITIONS

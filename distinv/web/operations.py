@@ -101,6 +101,8 @@ class Operation:
     """Media type of the response."""
     takes_file: bool
     """Whether the request body is an uploaded file."""
+    takes_key: bool
+    """Whether the operation reads the Idempotency-Key header. Other operations ignore it."""
     parts: tuple[str, ...]
     """Names of the path parameters."""
 
@@ -111,7 +113,7 @@ class Call:
 
     client: InventoryClient
     name: str
-    """The text parameter of the path, such as a SKU, a location or a key."""
+    """The last text parameter of the path, such as a SKU, a location or a key."""
     number: int
     """The numeric parameter of the path: a seq, or the id of a reservation or a stocktake."""
     conditions: Conditions
@@ -120,6 +122,7 @@ class Call:
     idempotency_key: str | None = None
     warnings: list[str] = Factory(list)
     """Warnings for the log and the response headers (ASCII only)."""
+    path_parameters: Mapping[str, str] = Factory(dict)
 
     async def send_if_met(
         self,
@@ -210,6 +213,7 @@ def operation(
     *,
     status: int = 200,
     compares: bool = False,
+    takes_key: bool = True,
     media: str = "application/json",
 ) -> Callable[[T], T]:
     def add(run: T) -> T:
@@ -226,6 +230,7 @@ def operation(
             compares=compares,
             media=media,
             takes_file="file" in hints,
+            takes_key=takes_key and method != "GET",
             parts=_parts_of(path),
         )
         OPERATIONS.append(declared)

@@ -12,6 +12,11 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from distinv.errors import ConfigError
 
 _PREFIX = re.compile(r"(/[\w~-][\w.~-]*)*", re.ASCII)
+_RELEASED_PREFIXES = {"checkouts", "sellable"}
+"""Routes whose names were valid prefixes in a release, and so remain valid.
+
+Under such a prefix, the route of that name works only if the proxy passes the prefix on.
+"""
 
 
 def checked_prefix(text: str, paths: Iterable[str] = ()) -> str:
@@ -22,7 +27,8 @@ def checked_prefix(text: str, paths: Iterable[str] = ()) -> str:
     prefix = text.removesuffix("/")
     if not _PREFIX.fullmatch(prefix):
         raise ConfigError(f"the path prefix must be a plain path such as /stock, not {text!r}")
-    if prefix and prefix.split("/")[1] in {path.split("/")[1] for path in paths}:
+    taken = {path.split("/")[1] for path in paths} - _RELEASED_PREFIXES
+    if prefix and prefix.split("/")[1] in taken:
         raise ConfigError(f"the path prefix {text!r} starts like a route; choose another name")
     return prefix
 

@@ -65,6 +65,12 @@ Lines: TypeAlias = dict[str, int] | list[LineWanted]
 """A mapping such as `{"MUG": 2}`, or a list of lines that can have their own locations."""
 
 
+def python_lines(lines: Lines) -> dict[str, int] | list[Line]:
+    if isinstance(lines, dict):
+        return lines
+    return [Line(line.sku, line.quantity, line.location) for line in lines]
+
+
 class OnHand(Body):
     """A new on-hand quantity. The request also needs If-Match, `if_on_hand` or `force`."""
 
@@ -202,7 +208,7 @@ def arguments_of(name: str, body: Body) -> dict[str, Any]:
     """Convert a body to keyword arguments for the builder or method `name`."""
     arguments = msgspec.structs.asdict(body)
     if isinstance(lines := arguments.get("lines"), list):
-        arguments["lines"] = [Line(each.sku, each.quantity, each.location) for each in lines]
+        arguments["lines"] = python_lines(lines)
     for (builder, in_python), in_json in _NOT_AS_IN_PYTHON.items():
         if builder == name and in_json:
             arguments[in_python] = arguments.pop(in_json)

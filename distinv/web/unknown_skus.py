@@ -49,13 +49,14 @@ def _skus_in(structs: list[msgspec.Struct]) -> Iterator[str]:
             if sku not in created:
                 yield sku
         yield from _skus_in(fields.get("ops", []))
+        yield from _skus_in(fields.get("parcels", []))
 
 
 def _skus_named(fields: Mapping[str, Any]) -> list[str]:
-    """Return the SKUs in the fields `sku` and `lines`, each of which has two forms."""
+    """Return the SKUs in the fields `sku`, `lines` and `shipped`, each of which has two forms."""
     sku = fields.get("sku") or []
-    lines = fields.get("lines") or []
     skus = [sku] if isinstance(sku, str) else [*sku]
-    if isinstance(lines, dict):
-        return [*skus, *lines]
-    return [*skus, *[line.sku for line in lines]]
+    for name in "lines", "shipped":
+        lines = fields.get(name) or []
+        skus += lines if isinstance(lines, dict) else [line.sku for line in lines]
+    return skus

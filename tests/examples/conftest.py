@@ -1,14 +1,18 @@
-"""A fixture that runs a script's `main` in this process, to save Python's startup time."""
+"""Fixtures that start `distinv web`, or run a script's `main` without Python's startup time."""
 
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from types import ModuleType
 from typing import Any
 
 import pytest
+from anyio.from_thread import start_blocking_portal
+
+from distinv.testing.processes import ServerProcesses
 
 EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '")
 """Fragments of warnings that are expected.
@@ -16,6 +20,29 @@ EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '")
 A server from another test may still send to a port that a client of this run has been assigned.
 Clients also warn when there is no leader, which these scripts cause, or when a busy leader is slow.
 """
+
+
+@pytest.fixture
+def server_count() -> int:
+    return 1
+
+
+@pytest.fixture
+def url(quick_program: tuple[str, str], server_count: int) -> Iterator[str]:
+    """The URL of `distinv web`, in front of real servers."""
+    command = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0"]
+    with (
+        start_blocking_portal() as portal,
+        portal.wrap_async_context_manager(
+            ServerProcesses(server_count, program=quick_program)
+        ) as servers,
+        subprocess.Popen(
+            [*command, *servers.client_arguments], stdout=subprocess.PIPE, text=True
+        ) as process,
+    ):
+        assert process.stdout is not None
+        yield process.stdout.readline().partition(" ")[0]
+        process.terminate()
 
 
 @pytest.fixture

@@ -4,35 +4,15 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from anyio.from_thread import start_blocking_portal
-
-from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.slow
 
 CLIENTS = Path(__file__).parents[2] / "examples" / "clients"
 FOR_TYPESCRIPT = shutil.which("openapi-typescript") or ""
 FOR_PYTHON = shutil.which("openapi-python-client") or ""
-
-
-@pytest.fixture
-def url(quick_program: tuple[str, str]) -> Iterator[str]:
-    command = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0"]
-    with (
-        start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(ServerProcesses(1, program=quick_program)) as servers,
-        subprocess.Popen(
-            [*command, *servers.client_arguments], stdout=subprocess.PIPE, text=True
-        ) as process,
-    ):
-        assert process.stdout is not None
-        yield process.stdout.readline().partition(" ")[0]
-        process.terminate()
 
 
 def run(folder: Path, *command: str | Path) -> list[str]:

@@ -17,9 +17,12 @@ _PARTS = {
     "code": "036000291452",
     "kind": "receive",
     "what": "levels",
+    "shop": "web",
+    "order": "7",
 }
 _BODIES = {
     "execute": {"ops": [{"op": "ship", "lines": {"MUG": 1}}]},
+    "put_checkout": {"state": "placed", "lines": {"MUG": 1}},
     "remove_from_count": {"skus": ["MUG"]},
     "set_on_hand": {"on_hand": 9, "force": True},
 }
