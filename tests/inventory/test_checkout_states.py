@@ -431,6 +431,12 @@ def test_invalid_orders_are_refused(checkout, orders):
         checkout.reconcile(print, orders=orders)
 
 
+def test_status_that_was_pickled_without_the_newer_fields_loads():
+    status = object.__new__(OrderStatus)
+    status.__setstate__({"state": "placed", "lines": ONE, "shipped": ()})
+    assert status == OrderStatus("placed", ONE)
+
+
 def test_servers_without_memos_serve_what_they_served_before(store, checkout, clock, monkeypatch):
     async def send_to_old_servers(call, timeout):
         if any(isinstance(operation, SetMemo) for operation in call.operations):

@@ -9,6 +9,7 @@ from uuid import UUID
 
 from attrs import field, frozen
 
+from distinv._util.pickles import load_older_pickles
 from distinv.api.arguments import flag, time_us_of
 from distinv.api.checkout.baskets import Basket, basket_of, without
 from distinv.errors import InvalidRequest
@@ -118,3 +119,6 @@ def _shipments_of(parcels: Sequence[tuple[datetime, Lines]]) -> list[Shipment]:
         total += contents
         shipments.append(Shipment(total, time_us))
     return shipments
+
+
+load_older_pickles(globals())
