@@ -16,6 +16,7 @@ import symtable
 import sys
 import warnings
 from collections.abc import Iterable, Iterator
+from enum import EnumType
 from importlib import import_module
 from inspect import Parameter, Signature
 from logging import Logger
@@ -93,6 +94,8 @@ def look_up(path: str) -> Any:
 def signature_of(path: str) -> Signature | None:
     """Return the names and kinds of a callable's parameters, with `**Unpack[...]` expanded."""
     value = look_up(path)
+    if isinstance(value, EnumType):  # Each version of Python reports another signature.
+        return Signature([Parameter("value", Parameter.POSITIONAL_OR_KEYWORD)])
     try:
         parameters = list(inspect.signature(value).parameters.values())
     except (TypeError, ValueError):

@@ -63,7 +63,7 @@ BAD_FILES = {
     "only white space": ("\xa0\n", {}, "cannot find the required columns"),
     "long heading": (f"Handle,SKU,Sold by weight,In stock{'_' * LONG}x", {}, "heading"),
     "endless keys": ("".join(f'{{"k{n}": 1}}\n' for n in range(1_001)), {}, "different keys"),
-    "nested invalid JSON": ("[" + '{"a":[{},' * 10_000, {}, "not valid JSON"),
+    "nested invalid JSON": ("[" + '{"a":[{},' * 10_000 + "no value" * 10, {}, "not valid JSON"),
 }
 
 

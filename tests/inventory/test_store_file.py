@@ -138,6 +138,7 @@ def in_a_fork(check: Callable[[], None]) -> bool:
     return os.waitstatus_to_exitcode(os.waitpid(process, 0)[1]) == 0
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_process_cannot_use_its_parents_store(tmp_path: Path) -> None:
     """Otherwise both processes could sell the last unit, each from its own cache."""
     path = tmp_path / "store.db"
@@ -159,6 +160,7 @@ def test_forked_process_cannot_use_its_parents_store(tmp_path: Path) -> None:
     store.close()
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_process_gets_its_own_copy_of_an_in_memory_store() -> None:
     store = InventoryStore()
     store.put_item("A")

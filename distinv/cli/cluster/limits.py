@@ -29,7 +29,12 @@ def add_to(commands: Commands) -> None:
         "See docs/reference/configuration.md.",
     )
     parser.add_argument(
-        "changes", metavar="NAME=VALUE", type=_limit, nargs="*", help="a whole number, or inf"
+        "changes",
+        metavar="NAME=VALUE",
+        type=_limit,
+        nargs="*",
+        default=[],
+        help="a whole number, or inf",
     )
     parser.add_argument(
         "--yes", action="store_true", help="allow a lower keys_kept_us, which forgets older keys"

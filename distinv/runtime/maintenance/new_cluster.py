@@ -6,6 +6,7 @@ meet. New servers join it as usual.
 
 from __future__ import annotations
 
+import errno
 import os
 import time
 from contextlib import closing
@@ -15,6 +16,7 @@ from pathlib import Path
 from attrs import evolve
 
 from distinv._util.entropy import random_id
+from distinv._util.paths import real_path
 from distinv._util.progress import report
 from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
@@ -52,9 +54,11 @@ def resolved(data_dir: Path) -> Path:
     symlink loop.
     """
     try:
-        data_dir = data_dir.resolve()
-    except RuntimeError:
-        raise ConfigError(f"{data_dir} is a symbolic link loop") from None
+        data_dir.stat()
+    except OSError as error:  # Since Python 3.13, `Path.resolve` does not report a loop.
+        if error.errno == errno.ELOOP:
+            raise ConfigError(f"{data_dir} is a symbolic link loop") from None
+    data_dir = Path(real_path(data_dir))
     if not data_dir.name:
         raise ConfigError(f"{data_dir} cannot be a data directory; use a subdirectory")
     return data_dir
