@@ -26,6 +26,10 @@ def test_stacked(protocol, left, right): pass
 @pytest.mark.every_case
 @pytest.mark.parametrize("seed", range(3))
 def test_whole(seed): pass
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("letter", sweep("abcdefghijklmn", default=2))
+def test_pool(letter): pass
 """
 
 
@@ -61,6 +65,8 @@ def test_sample_has_every_written_value_and_follows_its_name(collect):
     assert len(sample["stacked"]) == 4
     assert {case[0] for case in sample["stacked"]} == {"0", "1", "2"}
     assert {case[2:] for case in sample["stacked"]} == {"0-0", "0-1", "1-0", "1-1"}
+    assert sample["pool"] == ["a", "b"]
+    assert len(collect("--sample=a", "-m", "slow")["pool"]) == 2
     assert collect("--sample=a") == sample
     assert collect("--sample=b")["seeds"] != sample["seeds"]
 

@@ -27,6 +27,8 @@ from benchmarks import (
 )
 from distinv.testing.processes import ServerProcesses
 
+pytestmark = pytest.mark.sampled
+
 ROOT = Path(__file__).parents[2]
 
 Run = Callable[..., dict[str, Any]]

@@ -120,6 +120,7 @@ def test_copied_plugins_pass_a_part_of_their_suites(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PLUGINS)
+@pytest.mark.sampled
 def test_copied_plugin_passes_its_suite(name: str, tmp_path: Path) -> None:
     # The mDNS plugin is slow and works in threads, so one event loop is enough.
     run_suites(tmp_path, {name: "trio" if name == "mdns_discovery" else "test"})

@@ -35,6 +35,8 @@ import stocktake  # noqa: E402
 import till  # noqa: E402
 import two_clusters  # noqa: E402
 
+pytestmark = pytest.mark.sampled
+
 SAMPLE_INVOICES = 40
 MAX_WAIT_S = 100
 

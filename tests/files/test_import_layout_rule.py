@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 from attrs import define
+from support.sweeps import sweep
 
 from distinv import InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
-from tests.support.sweeps import sweep
 
 SKUS = ["MUG", "CUP"]
 EXTRAS = {

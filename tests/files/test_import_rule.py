@@ -5,11 +5,11 @@ import json
 from random import Random
 
 import pytest
+from support.sweeps import sweep
 
 from distinv import AnswerNeeded, InventoryStore, Layout
 from distinv.files.suggesting.topics import subject_of
 from distinv.files.words import vocabulary, words_for
-from tests.support.sweeps import sweep
 
 SKUS = ["CUP", "JUG", "PAN"]
 

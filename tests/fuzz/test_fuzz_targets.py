@@ -75,6 +75,7 @@ def test_every_parser_of_untrusted_input_has_a_fuzz_target() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("inputs", sweep([100, 600], default=1))
+@pytest.mark.sampled
 def test_short_campaign_finds_no_failure(name: str, inputs: int) -> None:
     count = max(1, inputs // TARGETS[name].cost)
     report = campaign.run_seed(name, inputs + 1, count)

@@ -140,6 +140,7 @@ def store():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("commit", "clients", "protocol"), [*product(COMMITS, (1, 2), (3, 4))])
+@pytest.mark.sampled
 def test_no_schedule_releases_what_the_other_attempt_relies_on(store, commit, clients, protocol):
     shops = [Stepped(store, protocol) for _ in range(clients)]
     schedules, endings = [[]], set()

@@ -401,6 +401,7 @@ def may_be_rejected(steps):
 @pytest.mark.slow
 @pytest.mark.anyio
 @every_command
+@pytest.mark.sampled
 async def test_partitions_apply_a_command_fully_or_reject_it(name):
     """Examples that use `if_version` are skipped, because versions differ between partitions."""
     assert len({partition_number(sku, 2) for sku in "ABC"}) == 2

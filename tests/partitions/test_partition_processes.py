@@ -75,6 +75,7 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
         *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 2, 3, 4, 7, 8)),
     ],
 )
+@pytest.mark.sampled
 def test_order_of_killed_process_is_finished_by_another_process(
     step: int, shop: sync.PartitionedClient, options: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:

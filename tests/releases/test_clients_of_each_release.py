@@ -160,6 +160,7 @@ async def test_rolling_upgrade_without_the_option_keeps_a_limit(
 @pytest.mark.anyio
 @pytest.mark.parametrize("release", sweep([*RELEASES.values()][::-1], default=1), indirect=True)
 @pytest.mark.parametrize("numbers", sweep([(4, 1, 3), (3, 1, 3), (3, 2, 3), (4, 1, 4)], default=1))
+@pytest.mark.sampled
 async def test_blank_servers_of_two_releases_form_one_cluster(
     release: Path, numbers: tuple[int, int, int]
 ) -> None:

@@ -314,6 +314,7 @@ async def check_interruption(stage, number):
     shutil.rmtree(shop.root)
 
 
+@pytest.mark.slow
 async def test_rejoin_survives_an_interruption_at_each_main_step(tmp_path):
     stage = Stage(tmp_path / "recorded")
     await REJOIN.run(stage)
@@ -323,6 +324,7 @@ async def test_rejoin_survives_an_interruption_at_each_main_step(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("recovery", RECOVERIES, ids=lambda recovery: recovery.run.__name__)
+@pytest.mark.sampled
 async def test_recovery_survives_an_interruption_at_every_file_operation(tmp_path, recovery):
     stage = Stage(tmp_path / "recorded")
     await recovery.run(stage)

@@ -89,6 +89,7 @@ def test_servers_added_together_join_the_existing_cluster(
 @pytest.mark.parametrize("down_ms", [10, 4_000])
 @pytest.mark.parametrize("victims", [[0], [1], [3], [0, 1, 2, 3]])
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_bootstrap_survives_a_restart_at_every_step(victims: list[int], down_ms: int) -> None:
     """The victims are the proposer, another voter, a founder without a vote, or all servers."""
     for elapsed_us in range(0, 600, 50):  # A datagram takes 50 µs, and a sync 100 µs.

@@ -1,10 +1,13 @@
 """Choose which cases of a parametrized test run. `pytest --all` runs them all.
 
-Other runs draw a sample, by the commit. Every value that is written out in a test is in every
-sample, so a case that once found a bug always runs. A sample leaves out only:
+Other runs draw a sample, by the commit. A sample leaves out only:
 
 - most numbers of a *sweep*, which is a `range` of seeds, or a `range` that is passed to `sweep`;
-- most combinations of stacked parameters, unless the test has the mark `every_case`.
+- most combinations of stacked parameters, unless the test has the mark `every_case`;
+- most slow cases of a test or a module that has the mark `sampled`.
+
+Every other value that is written out in a test is in every sample, so a case that once found a bug
+always runs.
 """
 
 from __future__ import annotations
@@ -14,9 +17,12 @@ import random
 import subprocess
 from collections import defaultdict
 from collections.abc import Generator, Hashable, Iterable
+from math import ceil
 from typing import Any
 
 import pytest
+
+_ONE_IN = 6
 
 
 class _Sweep(list):
@@ -91,20 +97,28 @@ def _commit(config: pytest.Config) -> str:
 
 def _sample_of(items: list[pytest.Item], name: str) -> set[pytest.Item]:
     tests = defaultdict(list)
+    pools = defaultdict(list)
     for item in items:
+        test = item.nodeid.partition("[")[0]
         is_slow = item.get_closest_marker("slow") is not None
-        tests[item.nodeid.partition("[")[0], is_slow].append(item)
+        marked = [node for node, _ in item.iter_markers_with_node("sampled")]
+        if is_slow and marked:
+            pools[marked[0].nodeid.partition("[")[0]].append(item)
+        else:
+            tests[test, is_slow].append(item)
     sample = set()
-    for (test, is_slow), cases in tests.items():
+    for pool, cases in pools.items():
+        sample.update(random.Random(f"{name}/{pool}").sample(cases, ceil(len(cases) / _ONE_IN)))
+    for (test, _), cases in tests.items():
         if len(cases) == 1 or cases[0].get_closest_marker("every_case"):
             sample.update(cases)
         else:
             random.Random(f"{name}/{test}").shuffle(cases)
-            sample.update(_covering(cases, least=2 if is_slow else 1))
+            sample.update(_covering(cases))
     return sample
 
 
-def _covering(cases: list[pytest.Item], least: int) -> list[pytest.Item]:
+def _covering(cases: list[pytest.Item]) -> list[pytest.Item]:
     """Return a few cases that together have all written values, preferring the first ones."""
     values = {case: _written_values(case) for case in cases}
     covered = set()
@@ -114,8 +128,7 @@ def _covering(cases: list[pytest.Item], least: int) -> list[pytest.Item]:
             if len(values[case] - covered) >= gain:
                 chosen.append(case)
                 covered |= values[case]
-    others = [case for case in cases[: 2 * least] if case not in chosen]
-    return chosen + others[: max(0, least - len(chosen))]
+    return chosen or cases[:1]
 
 
 def _written_values(case: pytest.Item) -> set[Hashable]:

@@ -44,6 +44,7 @@ def test_schedule_runs_to_completion(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SCHEDULES)
+@pytest.mark.sampled
 def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
     """For more seeds, run `distinv simulate --schedule all --seeds 0:200`."""
     for seed in range(4):
@@ -53,6 +54,7 @@ def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
 
 
 @pytest.mark.parametrize("bug", sweep(EXPOSED_BY, default=2))
+@pytest.mark.sampled
 def test_schedule_exposes_its_injected_bug(bug: str) -> None:
     assert first_failing(bug, EXPOSED_BY[bug], "safety", "liveness") is not None
 

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("bug", sweep(RECOVERY_BUGS, default=1))
+@pytest.mark.sampled
 def test_simulator_detects_injected_recovery_bug(bug: str) -> None:
     plan, symptom = RECOVERY_BUGS[bug]
     with INJECTED_BUGS[bug]():

@@ -73,6 +73,7 @@ def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_p
     ],
 )
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_torture_passes_with_reconfigurations(
     capsys: pytest.CaptureFixture[str], kind: str, count: str
 ) -> None:
@@ -88,6 +89,7 @@ def test_torture_passes_with_reconfigurations(
 
 @pytest.mark.parametrize("option", ["--transport", "--client-transport"])
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_torture_over_tcp_reports_the_sockets_that_the_servers_used(
     capsys: pytest.CaptureFixture[str], option: str
 ) -> None:
@@ -268,6 +270,7 @@ def network() -> Any:
 
 @pytest.mark.parametrize("more", [(), ("--transport", "tcp")])
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_torture_campaign_passes_in_network_namespaces(more: tuple[str, ...]) -> None:
     """Run end to end with real broadcasts, encryption and link faults.
 
@@ -441,6 +444,7 @@ def test_checker_handles_a_long_history() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_torture_detects_an_injected_bug(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
