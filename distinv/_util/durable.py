@@ -41,7 +41,8 @@ def replace_file(
         platforms.replace(new, path)
         return
     if not is_synced:
-        sync_path(new)
+        with new.open("r+b") as file:
+            sync_descriptor(file.fileno())
     platforms.replace(new, path)
     try:
         sync_path(path.parent)

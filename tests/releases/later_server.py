@@ -36,6 +36,8 @@ class GrowingLoader(SourceFileLoader):
             bases = map(ast.unparse, getattr(node, "bases", ()))
             if "ArrayStruct" in bases:
                 node.body += ast.parse("new_field: int = 7").body
+            if getattr(node, "name", "") == "without_empty_memo":  # The memo is no longer last.
+                node.body = ast.parse("return value").body
         return compile(tree, self.path, "exec")
 
 

@@ -15,11 +15,12 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import pickle, sys, attrs, distinv
 found = {}
+samples = {"items": (), "options": {}, "state": "pending"}
 for name in distinv.__all__:
     kind = getattr(distinv, name)
     if isinstance(kind, type) and attrs.has(kind):
         required = [each.name for each in attrs.fields(kind) if each.default is attrs.NOTHING]
-        given = {each: {"items": (), "options": {}}.get(each, 1) for each in required}
+        given = {each: samples.get(each, 1) for each in required}
         found[name] = kind(**given), given
 errors = [kind("why", seq=3) for kind in vars(distinv.errors).values() if hasattr(kind, "code")]
 with distinv.InventoryStore() as store:
