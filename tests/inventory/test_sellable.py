@@ -34,7 +34,8 @@ def test_sellable_equals_available(shops, scan_rows):
             assert list(store.sellable(SKUS, locations=locations, keep=keep).items()) == expected
 
 
-def test_sellable_reads_a_bounded_number_of_levels():
+def test_sellable_reads_a_bounded_number_of_levels(monkeypatch):
+    monkeypatch.setattr("distinv.inventory.state.sellable_stock.LEVELS_MAX", 15)
     with InventoryStore(limits=Limits(page_scan_rows=15)) as store:
         stock(store, 6)
         with pytest.raises(TooManyLines, match="fewer SKUs"):

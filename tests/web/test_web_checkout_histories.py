@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 
 import anyio
 import pytest
@@ -13,6 +14,7 @@ from support.order_histories import RandomShop
 from support.sweeps import sweep
 
 from distinv import InsufficientStock, OutcomeUnknown, ReservationClosed, StaleVersion
+from distinv.api.backend import backend_of
 from distinv.api.json_values import to_json
 from distinv.web import make_app
 
@@ -24,7 +26,7 @@ class HttpCheckout:
     """The methods of a blocking `Checkout`. The routes need only the backend of the store."""
 
     def __init__(self, store, shop, since):
-        self.call = Caller(make_app(store))
+        self.call = Caller(make_app(SimpleNamespace(_backend=backend_of(store))))
         self.path = f"/checkouts/{shop}"
         self.since = since
 

@@ -11,6 +11,9 @@ from distinv.inventory.protocol.sellable import sellable_units
 from distinv.inventory.state.cells import COUNT_MAX, LocationCell
 from distinv.inventory.state.tables import FEW_LOCATIONS, Tables
 
+LEVELS_MAX = 20_000
+"""This is not a setting, so that a server with short pages refuses no more than the others."""
+
 
 def sellable_stock(tables: Tables, query: SellableQuery, limits: Limits) -> tuple[int, ...]:
     """Return the units of each SKU. Raises UnknownItem, UnknownLocation or TooManyLines."""
@@ -24,7 +27,7 @@ def sellable_stock(tables: Tables, query: SellableQuery, limits: Limits) -> tupl
     if locations is not None and len(query.skus) * len(locations) <= limits.page_scan_rows:
         totals = _look_up(tables, query, locations)
     else:
-        totals = _scan(tables, query, locations, limits.page_scan_rows)
+        totals = _scan(tables, query, locations, LEVELS_MAX)
     return tuple(min(total, COUNT_MAX) for total in totals)
 
 
