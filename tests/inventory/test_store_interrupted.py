@@ -164,6 +164,7 @@ def test_interrupted_reads_change_nothing(store: InventoryStore, interrupter: In
 
 
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_interrupted_import_can_be_repeated(
     store: InventoryStore, interrupter: Interrupter, tmp_path: Path
 ) -> None:

@@ -31,6 +31,7 @@ class RaiseLimit(Fault):
 @pytest.mark.slow
 @pytest.mark.parametrize("shared_log", [False, True])
 @pytest.mark.parametrize("first", range(0, 15, 3))
+@pytest.mark.sampled
 def test_limit_changes_keep_the_servers_equal(first, shared_log, monkeypatch) -> None:
     logged, apply = set(), LogModel.apply
 

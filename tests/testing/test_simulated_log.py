@@ -99,6 +99,7 @@ def test_shared_log_simulation_is_deterministic():
 @pytest.mark.parametrize(
     "bug", sweep([bug for bug in SHARED_LOG_BUGS if bug not in RECOVERY_BUGS], default=1)
 )
+@pytest.mark.sampled
 def test_simulator_detects_injected_shared_log_bug(bug):
     with SHARED_LOG_BUGS[bug]():
         seed = next(

@@ -175,6 +175,7 @@ def test_different_seeds_produce_different_runs() -> None:
     "bug",
     sweep([bug for bug in INJECTED_BUGS if bug not in TESTED_ELSEWHERE], default=3),
 )
+@pytest.mark.sampled
 def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
     assert simulate(found.seed, plan=found.plan).failure == "", "the run must pass without the bug"
@@ -184,6 +185,7 @@ def test_simulator_detects_injected_bug(bug: str) -> None:
 @pytest.mark.parametrize(
     "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
 )
+@pytest.mark.sampled
 def test_random_plans_detect_injected_bug(bug: str) -> None:
     with INJECTED_BUGS[bug]():
         assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
@@ -263,6 +265,7 @@ def test_generated_plan_settings_are_within_their_bounds() -> None:
 
 @pytest.mark.parametrize("name", BOUNDS)
 @pytest.mark.slow
+@pytest.mark.sampled
 def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
     plan = calm_plan(events=2_000)
     for value in set(BOUNDS[name]) - {getattr(plan, name)}:  # Other tests run the calm plan.
