@@ -55,7 +55,9 @@ async def test_key_rotation_accepts_key_content():
 
 
 @pytest.mark.parametrize(
-    "text", [HEX[:-1], f"KEY={HEX}", f"{HEX}\0x", BASE64[1:], write_credential(CREDENTIAL)[:-9]]
+    "text",
+    [HEX[:-1], f"KEY={HEX}", f"{HEX}\0x", BASE64[1:], write_credential(CREDENTIAL)[:-9]],
+    ids=["short", "assignment", "null", "base64", "credential"],
 )
 def test_damaged_key_content_is_not_repeated_in_the_error(text):
     for content in text, text.encode():

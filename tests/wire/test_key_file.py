@@ -94,6 +94,7 @@ def test_loaders_pass_through_values_that_are_not_paths() -> None:
         (TEXT.encode() * 2, "damaged: copy the file again"),
         (b"distinv-credential:", "damaged: copy the file again"),
     ],
+    ids=lambda value: value if isinstance(value, str) else "content",  # A credential is random.
 )
 def test_load_secret_rejects_invalid_files(tmp_path: Path, content: bytes, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
