@@ -14,6 +14,7 @@ import nox
 
 ROOT = Path(__file__).parent
 PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
+FOR_TESTS = ("-e", ".[test]", "pip")  # A test installs a plugin, and uv's environments lack pip.
 SEEDS = 20
 FULL_SEEDS = 200
 
@@ -42,7 +43,7 @@ def docs(session: nox.Session) -> None:
 @nox.session(tags=["full"])
 def coverage(session: nox.Session) -> None:
     """Check that the tests of the core and the wire cover every branch."""
-    session.install("-e", ".[test]")
+    session.install(*FOR_TESTS)
     paths = ["tests/core", "tests/wire", "tests/transcripts"]
     # No branch may depend on the random tests, or on the commit's sample.
     random_tests = ["test_random_faults.py", "test_bootstrap_schedules.py"]
@@ -91,21 +92,21 @@ def oldest(session: nox.Session) -> None:
     """Run the default suite on the oldest Python, with the oldest dependencies."""
     constraints = Path(session.create_tmp(), "oldest.txt")
     constraints.write_text(_output(sys.executable, "tools/lower_bounds.py", "pyproject.toml"))
-    session.install("--constraint", str(constraints), "-e", ".[test]")
+    session.install("--constraint", str(constraints), *FOR_TESTS)
     session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
 
 
 @nox.session(python=PYTHONS[-1], default=False, tags=["full"])
 def newest(session: nox.Session) -> None:
     """Run the default suite on the newest Python, which is downloaded unless it is on the PATH."""
-    session.install("-e", ".[test]")
+    session.install(*FOR_TESTS)
     session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
 
 
 @nox.session(default=False)
 def affected(session: nox.Session) -> None:
     """Run the default tests that execute code which has changed since their last run."""
-    session.install("-e", ".[test]", "pytest-testmon>=2.2")
+    session.install(*FOR_TESTS, "pytest-testmon>=2.2")
     # With the commit's sample, each commit would bring cases that testmon has not seen.
     options = ["--testmon-forceselect", "--sample=affected", "-n", "auto"]
     no_tests = 5
@@ -113,7 +114,7 @@ def affected(session: nox.Session) -> None:
 
 
 def _run_with_programs(session: nox.Session, *options: str) -> None:
-    session.install("-e", ".[test]", "-r", "examples/oscar_shop/requirements.txt", "pip")
+    session.install(*FOR_TESTS, "-r", "examples/oscar_shop/requirements.txt")
     programs = session.cache_dir.absolute() / "programs"
     session.env["PATH"] = f"{os.environ['PATH']}:{programs}/usr/bin:{programs}/usr/sbin"
     session.run(".ci/install-programs", str(programs), external=True)

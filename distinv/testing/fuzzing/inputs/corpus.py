@@ -222,6 +222,7 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.history((3, 0), 10),
         query_builders.unknown(["apple", "nothing"], ["main"]),
         query_builders.latest_counts([("apple", "main")]),
+        query_builders.reversals("order-7"),
         query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
         thresholds_after(None),
         PreparedQuery(
