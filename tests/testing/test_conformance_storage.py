@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Sequence
 from functools import partial
@@ -35,10 +36,11 @@ class MemoryStorages:
     """Factory that returns the same `MemoryStorage` for the same directory."""
 
     def __init__(self) -> None:
-        self._kept: dict[Path, MemoryStorage] = {}
+        self._kept: dict[tuple[str, Path], MemoryStorage] = {}
 
     def __call__(self, context: StorageContext) -> MemoryStorage:
-        return self._kept.setdefault(context.data_dir, MemoryStorage())
+        test = os.environ["PYTEST_CURRENT_TEST"]  # pytest 8 reuses the names of removed folders.
+        return self._kept.setdefault((test, context.data_dir), MemoryStorage())
 
 
 def small_journal(context: StorageContext) -> Journal:
