@@ -95,7 +95,6 @@ def test_count_list_includes_discarded_stocktakes(shop: CommandLine) -> None:
 @pytest.mark.parametrize(
     ("arguments", "status", "text"),
     [
-        (("close",), 2, "invalid choice: 'close' (choose from 'open', 'record'"),
         (("record", "1"), 2, "required: SKU=COUNTED"),
         (("record", "a=1", "b=1"), 2, "argument ID: 'a=1' is not a whole number"),
         (("record", "1", "a=-1"), 2, "from 0 to"),
@@ -110,3 +109,10 @@ def test_count_reports_invalid_arguments(
     ran = shop("count", *arguments)
     assert ran.status == status
     assert text in ran.err.splitlines()[-1]
+
+
+def test_count_lists_its_subcommands_for_an_unknown_one(shop: CommandLine) -> None:
+    ran = shop("count", "close")
+    assert ran.status == 2
+    message = ran.err.splitlines()[-1].replace("'", "")  # Only some Pythons quote the choices.
+    assert "invalid choice: close (choose from open, record" in message
