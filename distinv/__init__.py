@@ -123,6 +123,8 @@ if TYPE_CHECKING:
     from distinv.runtime.cluster import Cluster as Cluster
     from distinv.runtime.cluster import Server as Server
     from distinv.store.inventory_store import InventoryStore as InventoryStore
+    from distinv.till.async_till import Till as Till
+    from distinv.till.register import UnbookedReceipt as UnbookedReceipt
     from distinv.wire.key_file import new_key as new_key
 else:
     _EXPORTS = {
@@ -138,6 +140,8 @@ else:
         "distinv.client.live": "LiveStock",
         "distinv.methods.checkout": "Checkout",
         "distinv.api.checkout": "OrderStatus",
+        "distinv.till.async_till": "Till",
+        "distinv.till.register": "UnbookedReceipt",
         "distinv.client.status": "ClusterStatus KnownServer ServerStatus",
         "distinv.config": "Config FaultSettings Limits Network Timing",
         "distinv.wire.key_file": "new_key",

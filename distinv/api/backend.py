@@ -53,6 +53,10 @@ class Backend(ABC):
 
     claims: Claims | None = None
     """Claims of the caller's credential, or None if the caller has no credential."""
+    cluster_name = ""
+    """The name of the cluster, or "" for a store."""
+    own_clock: Callable[[], int] | None = None
+    """The clock of a store, which timestamps its commands itself."""
     is_partitioned = False
     """Whether the inventory consists of partitions, each with its own history."""
 

@@ -195,6 +195,7 @@ class StoreBackend(Backend):
         # In a cluster's backup, the limits that were set by command yield only to another command.
         self._overrides = (LimitChange(given),) if self.machine.chosen_limits else ()
         self._name = name
+        self.own_clock = clock
         self._clock = StoreClock(clock)
         self._lock = RLock()
         self._changed = Condition(self._lock)

@@ -24,10 +24,12 @@ if TYPE_CHECKING:
     from distinv.sync.client import LiveStock as LiveStock
     from distinv.sync.client import T as T
     from distinv.sync.partitions import PartitionedClient as PartitionedClient
+    from distinv.sync.till import Till as Till
 else:
     _EXPORTS = {
         "distinv.sync.checkout": "Checkout",
         "distinv.sync.client": "Client InventoryClient Key LiveStock T",
         "distinv.sync.partitions": "PartitionedClient",
+        "distinv.sync.till": "Till",
     }
     export_lazily(globals(), _EXPORTS)

@@ -85,6 +85,7 @@ class ThreadBackend(Backend, Generic[Client]):
             raise ConfigError(f"the backend must be asyncio or trio, not {event_loop!r:.60}")
         unused = make()  # Report invalid settings now, not on the first call.
         self.claims = backend_of(unused).claims
+        self.cluster_name = backend_of(unused).cluster_name
         self._class_name = type(unused).__name__
         self._unopened = repr(unused)
         self._make: Callable[[], Client] = make

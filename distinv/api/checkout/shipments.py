@@ -9,12 +9,12 @@ from __future__ import annotations
 from attrs import evolve
 from msgspec.structs import replace
 
-from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.checkout.baskets import Demand, summed, without
 from distinv.api.checkout.order_stock import Dispute, OrderStock
 from distinv.api.checkout.statements import Shipment, Statement
+from distinv.api.history.reading import is_archived
 from distinv.errors import InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import datetime_of
@@ -108,7 +108,7 @@ async def _is_in_stock(backend: Backend, shipment: Shipment, since_us: int | Non
         return False
     if since_us is not None and shipment.time_us <= since_us:
         return True
-    return await _is_archived(backend, shipment.time_us)
+    return await is_archived(backend, shipment.time_us)
 
 
 async def _check_is_new(
@@ -126,7 +126,7 @@ async def _check_is_new(
     if needed:
         raise UnknownReservation(f"{problem} Give {', and '.join(needed)}.")
     assert shipment.time_us is not None
-    if await _is_archived(backend, shipment.time_us - GRACE_US):  # The shop's clock may be ahead.
+    if await is_archived(backend, shipment.time_us - GRACE_US):  # The shop's clock may be ahead.
         raise UnknownReservation(
             f"{problem} It left within five minutes of the archive's end, so look for it there. "
             "If it is missing, reserve the order and ship it again."
@@ -137,21 +137,11 @@ async def _check_record_is_whole(backend: Backend, stock: OrderStock, shipment: 
     """Reject an old shipment of an order of which only a released cart may be left."""
     if shipment.time_us is None or stock.open or stock.memo.number or stock.shipped:
         return
-    if await _is_archived(backend, shipment.time_us):
+    if await is_archived(backend, shipment.time_us):
         raise UnknownReservation(
             f"Cannot ship {stock.reference}: it left before the archive's end, so look for it "
             "there. If it is missing, reserve the order and ship it again."
         )
-
-
-async def _is_archived(backend: Backend, time_us: int) -> bool:
-    since = datetime_of(max(0, time_us))
-    query = query_builders.ledger(since=since, limit=1, newest_first=True, read="linearizable")
-    try:
-        await backend.query(query)
-    except InvalidRequest:  # The ledger refuses a start in archived history.
-        return True
-    return False
 
 
 def _text_of(time_us: int) -> str:

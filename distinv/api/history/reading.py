@@ -6,7 +6,8 @@ from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, commands_in
-from distinv.errors import Unavailable
+from distinv.errors import InvalidRequest, Unavailable
+from distinv.model import datetime_of
 
 
 def history_changed() -> Unavailable:
@@ -24,6 +25,17 @@ async def latest_seq(backend: Backend) -> int:
 async def archived_to(backend: Backend) -> int:
     """Return the seq of the last archived command, or 0 if nothing has been archived."""
     return (await backend.query(query_builders.history((0, 0), 1))).archived_to
+
+
+async def is_archived(backend: Backend, time_us: int) -> bool:
+    """Return whether the archive reaches up to a time."""
+    since = datetime_of(max(0, time_us))
+    query = query_builders.ledger(since=since, limit=1, newest_first=True, read="linearizable")
+    try:
+        await backend.query(query)
+    except InvalidRequest:  # The ledger refuses a start in archived history.
+        return True
+    return False
 
 
 async def read_command(backend: Backend, seq: int) -> PastCommand | None:

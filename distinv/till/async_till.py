@@ -1,0 +1,180 @@
+"""`Till` for the asynchronous client, which books in a background task."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from typing import Self, TypeVar
+from uuid import UUID
+
+import anyio
+
+from distinv._util.eventloop import close_stack
+from distinv._util.settings import checked_flag
+from distinv._util.wrong_with import refuses
+from distinv.api.backend import backend_of
+from distinv.errors import ConfigError
+from distinv.methods.async_inventory import AsyncInventory
+from distinv.model import MAIN, Lines
+from distinv.till.register import CLOSE_S, ReceiptNumber, Register, Settings, UnbookedReceipt
+
+T = TypeVar("T")
+
+
+@refuses("with", "use `async with`, or distinv.sync.Till in blocking code")
+class Till:
+    """Record sales on this machine's disk, and book them when possible. See "Tills" in the manual.
+
+    Use it as an async context manager while the client is open. Entering does not wait for the
+    servers, and leaving waits at most two seconds for the last receipts.
+
+    Args:
+        inventory: An asynchronous client, which must not be partitioned.
+        name: A name without a colon, which no other till of the inventory has.
+        journal: The till's own SQLite file, which is created if necessary.
+        location: The location whose stock the till sells.
+        background: Whether to book automatically. Otherwise, only `sync` books.
+        clock: Function that returns the current time in microseconds since 1970, for tests.
+
+    Raises:
+        ConfigError: The journal belongs to another till, location or cluster.
+        StorageError: The journal is in use, cannot be opened, or has a newer format.
+    """
+
+    def __init__(
+        self,
+        inventory: AsyncInventory,
+        name: str,
+        *,
+        journal: str | os.PathLike[str],
+        location: str = MAIN,
+        background: bool = True,
+        clock: Callable[[], int] | None = None,
+    ) -> None:
+        if not isinstance(inventory, AsyncInventory):
+            raise TypeError(
+                "distinv.Till needs an asynchronous client. "
+                "For a blocking client or a store, use distinv.sync.Till."
+            )
+        self._settings = Settings.checked(backend_of(inventory), name, journal, location, clock)
+        self._background = checked_flag("background", background)
+        self._register: Register | None = None
+        self._stack = AsyncExitStack()
+
+    async def __aenter__(self) -> Self:
+        async with AsyncExitStack() as stack:
+
+            def open_register() -> Register:
+                register = Register(self._settings)
+                stack.callback(register.file.close)  # This task may be cancelled meanwhile.
+                return register
+
+            self._register = await self._settings.backend.run_blocking(open_register)
+            self._booking = anyio.Lock()
+            self._wakeup = anyio.Event()
+            if self._background:
+                group = await stack.enter_async_context(anyio.create_task_group())
+                stack.callback(group.cancel_scope.cancel)
+                stack.push_async_callback(self._book_last_receipts)
+                group.start_soon(self._keep_booking)
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await close_stack(self._stack, error)
+
+    async def sell(self, number: ReceiptNumber, lines: Lines) -> str:
+        """Record a sale that has happened. This waits only for the till's disk.
+
+        Args:
+            number: The receipt's number, which this till has never used for another receipt.
+                Repeating a call has no effect.
+            lines: The goods, in units. They need not be in stock, or even in the catalog.
+
+        Returns:
+            The reference of the sale in the ledger, which `take_back` accepts at any till.
+
+        Raises:
+            InvalidRequest: An argument is malformed, or the number is that of another receipt.
+            StorageError: The journal cannot be written.
+        """
+        return await self._change(lambda register: register.sell(number, lines))
+
+    async def take_back(
+        self, number: ReceiptNumber, lines: Lines, *, sale: str | UUID | None = None
+    ) -> str:
+        """Record goods that a customer has brought back, like `sell`, and return the reference.
+
+        Args:
+            number: The return's own receipt number.
+            lines: The goods, which go into the stock of this till's location.
+            sale: The reference of their sale. The return then waits until that sale is booked, and
+                cannot exceed it. Without a sale, the till needs the right `receive`.
+        """
+        return await self._change(lambda register: register.take_back(number, lines, sale))
+
+    async def sync(self) -> bool:
+        """Book all that can be booked now, and return whether the inventory has every receipt.
+
+        In an outage, this returns False after the client's timeout, and `unbooked` says why.
+        """
+        bookkeeper = self._opened().bookkeeper
+        async with self._booking:
+            await bookkeeper.run()
+        return await self._call(Register.is_settled)
+
+    async def unbooked(self) -> list[UnbookedReceipt]:
+        """Return the open receipts, oldest first, without contacting a server."""
+        return await self._call(Register.unbooked)
+
+    async def dismiss(self, number: ReceiptNumber) -> None:
+        """Stop booking a receipt, even after a restore, and release its claims.
+
+        Units that are already booked stay booked.
+
+        Raises:
+            NotFound: The journal has no such receipt.
+        """
+        await self._change(lambda register: register.dismiss(number))
+
+    async def book_anyway(self, number: ReceiptNumber) -> None:
+        """Confirm that the inventory lacks a receipt's open lines, where the till cannot tell.
+
+        A return that waits for its sale is booked without that sale instead.
+
+        Raises:
+            NotFound: The journal has no such receipt.
+            InvalidRequest: The receipt is neither in doubt nor a waiting return.
+        """
+        await self._change(lambda register: register.book_anyway(number))
+
+    def _opened(self) -> Register:
+        if self._register is None:
+            raise ConfigError("the Till is not open; use `async with Till(...)`")
+        self._register.file.check_open()
+        return self._register
+
+    async def _call(self, work: Callable[[Register], T]) -> T:
+        register = self._opened()
+        return await self._settings.backend.run_blocking(lambda: work(register))
+
+    async def _change(self, work: Callable[[Register], T]) -> T:
+        result = await self._call(work)
+        self._wakeup.set()
+        return result
+
+    async def _keep_booking(self) -> None:
+        bookkeeper = self._opened().bookkeeper
+        while True:
+            self._wakeup = anyio.Event()
+            async with self._booking:
+                pause_s = await bookkeeper.run_in_background()
+            with anyio.move_on_after(pause_s):
+                await self._wakeup.wait()
+
+    async def _book_last_receipts(self) -> None:
+        with anyio.move_on_after(CLOSE_S):
+            if await self._call(Register.has_unsent):
+                async with self._booking:
+                    await self._opened().bookkeeper.run_in_background()

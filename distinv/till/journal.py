@@ -1,0 +1,193 @@
+"""The receipts of a till, and what it knows of the inventory's history.
+
+Receipts and a person's decisions are synced at once. Progress is not, because the till can read it
+from the servers again.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeVar
+
+import msgspec
+
+from distinv.errors import NotFound
+from distinv.till.journal_file import JournalError, JournalFile
+from distinv.till.records import (
+    UNKNOWN_INVENTORY,
+    Entry,
+    Mark,
+    Position,
+    Progress,
+    Sale,
+    Stamp,
+    State,
+)
+
+T = TypeVar("T")
+
+_COLUMNS = "id, number, sale, stamp, state, inventory, checked_seq, progress, revision"
+_PRUNED_AT_ONCE = 200
+
+
+class Fork(NamedTuple):
+    """The last known point that a history shares with one of the till's inventories."""
+
+    inventory: int
+    seq: int
+    is_traceable: bool
+    """Whether the ledger shows every receipt that the history has booked since."""
+
+
+class Journal:
+    def __init__(self, file: JournalFile) -> None:
+        self.file = file
+        with file.connection() as database:
+            position, clock = database.execute("SELECT position, clock FROM till").fetchone()
+        self.position = self._decode(position, Position)
+        self.last_stamp = self._decode(clock, Stamp)
+        """The state of the clock when an earlier process last saved any progress."""
+
+    # --- receipts -----------------------------------------------------------------------------
+
+    def add(self, number: str, sale: Sale, stamp: Stamp) -> Entry | None:
+        """Record a receipt durably. If its number is known, return the existing entry instead."""
+        receipt = number, _json(sale), _json(stamp)
+        with self.file.connection(synced=True) as database:
+            self.file.check_in_place()
+            cursor = database.execute(
+                "INSERT OR IGNORE INTO receipts VALUES (NULL, ?, ?, ?, 'new', ?, ?, '{}', 0, 0)",
+                (*receipt, self.position.inventory, self.position.last.seq),
+            )
+            return None if cursor.rowcount else self.find(number)
+
+    def find(self, number: str) -> Entry | None:
+        return next(iter(self._select("number = ?", number)), None)
+
+    def newest_id(self) -> int:
+        with self.file.connection() as database:
+            return int(database.execute("SELECT max(id) FROM receipts").fetchone()[0] or 0)
+
+    def page(self, state: State, after_id: int, limit: int) -> list[Entry]:
+        return self._select("state = ? AND id > ? ORDER BY id LIMIT ?", state, after_id, limit)
+
+    def open_page(self, after_id: int, limit: int) -> list[Entry]:
+        entries = []
+        with self.file.connection():
+            for state in (State.NEW, State.DUE, State.WAITING):
+                entries += self.page(state, after_id, limit)
+        return sorted(entries, key=lambda entry: entry.id)[:limit]
+
+    def save(self, entry: Entry, last: Mark, now: Stamp) -> bool:
+        """Store an entry's progress. Return False if a person has changed the entry meanwhile."""
+        progress = entry.state, entry.inventory, entry.checked_seq, _json(entry.progress)
+        position = Position(entry.inventory, last)
+        with self.file.lock:
+            with self.file.transaction(synced=False) as database:
+                cursor = database.execute(
+                    "UPDATE receipts SET state = ?, inventory = ?, checked_seq = ?, progress = ?, "
+                    "saved_us = ? WHERE id = ? AND revision = ?",
+                    (*progress, now.time_us, entry.id, entry.revision),
+                )
+                database.execute(
+                    "UPDATE till SET position = ?, clock = ?", (_json(position), _json(now))
+                )
+            self.position = position
+        return cursor.rowcount == 1
+
+    def decide(self, number: str, change: Callable[[Entry], Progress]) -> None:
+        """Record a person's decision durably."""
+        with self.file.connection(synced=True) as database:
+            entry = self.find(number)
+            if entry is None:
+                raise NotFound(f"This till's journal has no receipt with the number {number!r}.")
+            database.execute(
+                "UPDATE receipts SET state = 'due', progress = ?, revision = revision + 1 "
+                "WHERE id = ?",
+                (_json(change(entry)), entry.id),
+            )
+
+    def prune(self, before_us: int) -> bool:
+        """Delete some receipts that were closed before a time. Return whether more may be left."""
+        with self.file.transaction(synced=False) as database:
+            database.execute("DELETE FROM marks WHERE taken_us < ?", (before_us,))
+            cursor = database.execute(
+                "DELETE FROM receipts WHERE id IN "
+                "(SELECT id FROM receipts WHERE state = 'closed' AND saved_us < ? LIMIT ?)",
+                (before_us, _PRUNED_AT_ONCE),
+            )
+        return cursor.rowcount == _PRUNED_AT_ONCE
+
+    # --- the history --------------------------------------------------------------------------
+
+    def marks(self) -> list[tuple[int, Mark]]:
+        """Return each mark with its inventory, latest first."""
+        with self.file.connection() as database:
+            query = "SELECT inventory, mark FROM marks ORDER BY inventory DESC, seq DESC"
+            rows = database.execute(query).fetchall()
+        return [(inventory, self._decode(mark, Mark)) for inventory, mark in rows]
+
+    def move_to(self, position: Position, first: Mark, now_us: int, fork: Fork | None) -> None:
+        """Record the start and the end of the current history, and reopen what it may lack."""
+        insert = "INSERT OR IGNORE INTO marks VALUES (NULL, ?, ?, ?, ?)"
+        last = position.last
+        with self.file.lock:
+            with self.file.transaction(synced=True) as database:
+                if fork is not None:
+                    _reopen_after(database, fork)
+                # The start has no time, so that it is never pruned.
+                database.execute(insert, (position.inventory, first.seq, _json(first), None))
+                database.execute(insert, (position.inventory, last.seq, _json(last), now_us))
+                database.execute("UPDATE till SET position = ?", (_json(position),))
+            self.position = position
+
+    # --- rows ---------------------------------------------------------------------------------
+
+    def _select(self, condition: str, *values: object) -> list[Entry]:
+        with self.file.connection() as database:
+            query = f"SELECT {_COLUMNS} FROM receipts WHERE {condition}"
+            rows = database.execute(query, values).fetchall()
+        return [self._entry_of(row) for row in rows]
+
+    def _entry_of(self, row: tuple[Any, ...]) -> Entry:
+        id, number, sale, stamp, state, inventory, checked_seq, progress, revision = row
+        return Entry(
+            id=id,
+            number=number,
+            sale=self._decode(sale, Sale),
+            stamp=self._decode(stamp, Stamp),
+            state=State(state),
+            inventory=inventory,
+            checked_seq=checked_seq,
+            progress=self._decode(progress, Progress),
+            revision=revision,
+        )
+
+    def _decode(self, text: str, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(text, type=kind)
+        except (msgspec.MsgspecError, TypeError) as error:
+            raise JournalError(
+                f"the till's journal {self.file.path} is damaged: {error}; replace it with a copy"
+            ) from None
+
+
+def _reopen_after(database: sqlite3.Connection, fork: Fork) -> None:
+    reopen = (
+        "UPDATE receipts SET state = CASE state WHEN 'new' THEN 'new' ELSE 'due' END, "
+        "inventory = ?, checked_seq = min(checked_seq, ?)"
+    )
+    inventory = fork.inventory if fork.is_traceable else UNKNOWN_INVENTORY
+    database.execute(
+        f"{reopen} WHERE inventory = ? AND (checked_seq > ? OR state != 'closed')",
+        (inventory, fork.seq, fork.inventory, fork.seq),
+    )
+    database.execute(f"{reopen} WHERE inventory > ?", (UNKNOWN_INVENTORY, -1, fork.inventory))
+    database.execute(
+        "DELETE FROM marks WHERE (inventory, seq) > (?, ?)", (fork.inventory, fork.seq)
+    )
+
+
+def _json(value: object) -> str:
+    return msgspec.json.encode(value).decode()

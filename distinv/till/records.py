@@ -1,0 +1,180 @@
+"""The values in a till's journal. They are stored as JSON, so their field names are a format."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from hashlib import blake2b
+from typing import Literal, TypeAlias
+
+import msgspec
+
+Units: TypeAlias = Counter[str]
+WaitsFor: TypeAlias = Literal["servers", "time", "stock", "catalog", "sale", "person"]
+
+UNKNOWN_INVENTORY = 0
+"""The `Entry.inventory` of a receipt that the current inventory may or may not reflect."""
+
+
+class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
+    pass
+
+
+class Sale(_Record, frozen=True):
+    """The goods on a receipt."""
+
+    lines: dict[str, int]
+    is_return: bool = False
+    original: str | None = None
+    """The reference of the sale from which the goods come back."""
+
+    @property
+    def note(self) -> str:
+        """The note of the receipt's commands. It exposes a number that was used for other goods."""
+        return NOTE_PREFIX + fingerprint(sorted(self.lines.items()), self.is_return, self.original)
+
+
+NOTE_PREFIX = "till receipt "
+
+
+class Stamp(_Record, frozen=True):
+    """A reading of the till's clock, with what the till then knew about the servers' time."""
+
+    local_us: int = 0
+    offset_us: int = 0
+    is_measured: bool = False
+    """Whether the offset was measured since the clock was last started or set."""
+    contact_us: int = 0
+    """The servers' time at the last contact."""
+
+    @property
+    def time_us(self) -> int:
+        return max(self.contact_us, self.local_us + self.offset_us)
+
+
+class Movement(_Record, frozen=True):
+    """Units of a receipt that one command has booked without a claim."""
+
+    seq: int
+    units: dict[str, int]
+    is_own: bool = True
+    reverses: int | None = None
+
+
+class Claim(_Record, frozen=True):
+    """A backorder for units that are sold, but not in the books."""
+
+    id: int
+    seq: int
+    """The command that changed it last."""
+    open: dict[str, int] = {}
+    fulfilled: dict[str, int] = {}
+    is_committed: bool = False
+
+
+class Trace(_Record, frozen=True):
+    """Everything that the inventory has of a receipt, including what has been archived."""
+
+    movements: tuple[Movement, ...] = ()
+    claims: tuple[Claim, ...] = ()
+
+    @property
+    def booked(self) -> Units:
+        moved = total(movement.units for movement in self.movements)
+        return moved + total(claim.fulfilled for claim in self.claims)
+
+    @property
+    def claimed(self) -> Units:
+        return total(claim.open for claim in self.claims)
+
+    def up_to(self, seq: int) -> Trace:
+        return Trace(
+            tuple(movement for movement in self.movements if movement.seq <= seq),
+            tuple(claim for claim in self.claims if claim.seq <= seq),
+        )
+
+    def next_key(self, reference: str) -> str:
+        """Return the key for the next command that adds units. Only such a command changes it."""
+        last_seq = max((each.seq for each in self.movements if each.is_own), default=0)
+        last_claim = max((claim.id for claim in self.claims), default=0)
+        return f"{reference[:100]}#{fingerprint(reference, last_seq, last_claim)}"
+
+
+class Wait(_Record, frozen=True):
+    """The reason why a receipt is open."""
+
+    waits_for: WaitsFor
+    reason: str
+    situation: str = ""
+    """A fingerprint of the facts that must change before another attempt is worthwhile."""
+
+
+class Progress(_Record, frozen=True):
+    trace: Trace = Trace()
+    wait: Wait | None = None
+    rejection: Wait | None = None
+    doubt: str = ""
+    """The reason why the trace may be incomplete. Only a person can remove it."""
+    is_dismissed: bool = False
+    ignores_original: bool = False
+    """Whether a person has decided to book a return without its sale."""
+
+
+class State(StrEnum):
+    NEW = "new"
+    """No progress is recorded. An earlier process may have made some."""
+    DUE = "due"
+    """A restore or a person's decision has outdated the progress."""
+    WAITING = "waiting"
+    CLOSED = "closed"
+
+
+class Entry(_Record, frozen=True):
+    """A row of the journal."""
+
+    id: int
+    number: str
+    sale: Sale
+    stamp: Stamp
+    state: State
+    inventory: int
+    """The till's own number for the inventory to which the progress refers."""
+    checked_seq: int
+    """The seq up to which the trace is valid and complete."""
+    progress: Progress
+    revision: int
+
+    @property
+    def missing(self) -> Units:
+        return Counter(self.sale.lines) - self.progress.trace.up_to(self.checked_seq).booked
+
+
+class Mark(_Record, frozen=True):
+    """A position in a history, with enough of its content to recognize that history."""
+
+    seq: int = 0
+    number: int = 0
+    checksum: int | None = None
+    time_us: int = 0
+    reference: str = ""
+    """The response to a command has no checksum, so its time and reference take that place."""
+
+
+class Position(_Record, frozen=True):
+    """The history that the till is using."""
+
+    inventory: int = 1
+    last: Mark = Mark()
+    """No entry's progress in this inventory depends on anything after this mark."""
+
+
+def total(parts: Iterable[Mapping[str, int]]) -> Units:
+    units: Units = Counter()
+    for part in parts:
+        units.update(part)
+    return units
+
+
+def fingerprint(*values: object) -> str:
+    return blake2b(msgspec.json.encode(values), digest_size=8).hexdigest()

@@ -1,0 +1,230 @@
+"""The calls of a till that need only its journal. They block, and any thread can make them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from typing import TypeAlias
+from uuid import UUID
+
+from attrs import field, frozen
+from msgspec.structs import replace
+
+from distinv._util.settings import check_type, checked_path
+from distinv.api.arguments import exact_int, rows_of, text, text_id
+from distinv.api.backend import Backend
+from distinv.errors import HistoryMismatch, InvalidRequest, TooManyLines
+from distinv.inventory.protocol.rules import (
+    LIMITS,
+    check_location,
+    check_quantity,
+    check_sku,
+    is_text,
+)
+from distinv.model import Lines, datetime_of
+from distinv.till.booking import RETRY_US, warn_of_late_retry
+from distinv.till.bookkeeper import Bookkeeper
+from distinv.till.clock import TillClock
+from distinv.till.context import LOGGER, Context
+from distinv.till.journal import Journal
+from distinv.till.journal_file import JournalFile, Owner
+from distinv.till.records import Entry, Progress, Sale, State, Wait, WaitsFor
+
+ReceiptNumber: TypeAlias = str | int | UUID
+
+CLOSE_S = 2.0
+"""The time that closing gives a connected till to book its last receipts."""
+_NAME_CHARS = 100
+_NUMBER_CHARS = 128
+_PAGE_RECEIPTS = 100
+
+
+@frozen
+class UnbookedReceipt:
+    """A receipt of a `Till` that the inventory does not fully reflect yet."""
+
+    number: str
+    """The receipt's number, as text."""
+    reference: str
+    """The reference of its ledger entries and claims."""
+    at: datetime
+    """The time of the sale or return, corrected for the known error of the till's clock."""
+    is_return: bool
+    """Whether the receipt is from `take_back`."""
+    lines: Mapping[str, int] = field(hash=False)
+    """The units that are not booked, by SKU."""
+    waits_for: WaitsFor
+    """One of `servers`, `time`, `stock`, `catalog`, `sale` and `person`."""
+    reason: str
+    """An explanation for people, which says what to do."""
+
+
+@frozen
+class Settings:
+    """The arguments of a till, which `checked` validates without touching the disk."""
+
+    backend: Backend
+    owner: Owner
+    path: str
+    clock: Callable[[], int] | None
+
+    @classmethod
+    def checked(
+        cls,
+        backend: Backend,
+        name: str,
+        journal: str | os.PathLike[str],
+        location: str,
+        clock: Callable[[], int] | None,
+    ) -> Settings:
+        if backend.is_partitioned:
+            raise InvalidRequest(
+                "A Till cannot use a partitioned client, because each partition has its own "
+                "history. Open one till, with its own client and journal, for each partition."
+            )
+        if not is_text(name, _NAME_CHARS, 1) or ":" in name:
+            raise InvalidRequest(
+                f"A till's name must have 1 to {_NAME_CHARS} characters and no colon, "
+                f"not {name!r:.60}."
+            )
+        check_location(location)
+        if clock is not None:
+            check_type("clock", clock, Callable, "a function that returns microseconds since 1970")
+        owner = Owner(text(name), text(location), backend.cluster_name)
+        return cls(backend, owner, checked_path("journal", journal), clock)
+
+
+class Register:
+    """The implementation of both `Till` classes, which document the methods."""
+
+    def __init__(self, settings: Settings) -> None:
+        owner = settings.owner
+        self.file = JournalFile(settings.path, owner)
+        try:
+            self._journal = Journal(self.file)
+            self._clock = TillClock(settings.backend, settings.clock, self._journal.last_stamp)
+            self._context = Context(
+                settings.backend, owner.name, owner.location, self._journal, self._clock
+            )
+            self.bookkeeper = Bookkeeper(self._context)
+        except BaseException:
+            self.file.close()
+            raise
+
+    def sell(self, number: ReceiptNumber, lines: Lines) -> str:
+        return self._record(_text_of(number), Sale(self._units_of(lines)))
+
+    def take_back(self, number: ReceiptNumber, lines: Lines, sale: str | UUID | None) -> str:
+        original = text_id(sale)
+        if original is not None and not is_text(original, LIMITS.reference_chars, 1):
+            raise InvalidRequest(
+                f"sale must be the reference that `sell` returned, not {sale!r:.60}."
+            )
+        returned = Sale(self._units_of(lines), is_return=True, original=original)
+        return self._record(_text_of(number), returned)
+
+    def _record(self, number: str, sale: Sale) -> str:
+        stamp = self._clock.stamp()
+        reference = self._context.reference(number)
+        known = self._journal.add(number, sale, stamp)
+        if known is None:
+            return reference
+        if known.sale != sale:
+            raise InvalidRequest(
+                f"This till already has another receipt with the number {number!r}. Numbers must "
+                "never repeat; if yours start again, put the date before them."
+            )
+        if abs(stamp.local_us - known.stamp.local_us) > RETRY_US:
+            warn_of_late_retry(reference)
+        return reference
+
+    def _units_of(self, lines: Lines) -> dict[str, int]:
+        rows = rows_of(lines)
+        if not rows:
+            raise InvalidRequest("A receipt needs at least one line.")
+        if len(rows) > LIMITS.lines_per_command:
+            raise TooManyLines(f"A receipt can have at most {LIMITS.lines_per_command} lines.")
+        units: dict[str, int] = {}
+        for row in rows:
+            check_sku(row.sku)
+            check_quantity(row.quantity)
+            if row.location not in (None, self._context.location):
+                raise InvalidRequest(
+                    f"This till books only at {self._context.location!r}, "
+                    f"not at {row.location!r:.60}."
+                )
+            units[row.sku] = units.get(row.sku, 0) + row.quantity
+        check_quantity(max(units.values()))
+        return units
+
+    def dismiss(self, number: ReceiptNumber) -> None:
+        self._journal.decide(
+            _text_of(number), lambda entry: replace(entry.progress, is_dismissed=True)
+        )
+        LOGGER.info("the receipt %r is dismissed", self._context.reference(_text_of(number)))
+
+    def book_anyway(self, number: ReceiptNumber) -> None:
+        self._journal.decide(_text_of(number), _with_approval)
+
+    def has_unsent(self) -> bool:
+        """Return whether a connected till has work that it could finish at once."""
+        if self.bookkeeper.obstacle is not None:
+            return False
+        return any(self._journal.page(state, 0, 1) for state in (State.NEW, State.DUE))
+
+    def is_settled(self) -> bool:
+        has_open = bool(self._journal.open_page(0, 1))
+        return self.bookkeeper.obstacle is None and not has_open
+
+    def unbooked(self) -> list[UnbookedReceipt]:
+        receipts = []
+        after_id = 0
+        while page := self._journal.open_page(after_id, _PAGE_RECEIPTS):
+            receipts += [self._describe(each) for each in page if not each.progress.is_dismissed]
+            after_id = page[-1].id
+        return receipts
+
+    def _describe(self, entry: Entry) -> UnbookedReceipt:
+        wait = self._wait_of(entry)
+        return UnbookedReceipt(
+            number=entry.number,
+            reference=self._context.reference(entry.number),
+            at=datetime_of(self._clock.time_of(entry.stamp)),
+            is_return=entry.sale.is_return,
+            lines=dict(entry.missing),
+            waits_for=wait.waits_for,
+            reason=wait.reason,
+        )
+
+    def _wait_of(self, entry: Entry) -> Wait:
+        obstacle = self.bookkeeper.obstacle
+        if isinstance(obstacle, HistoryMismatch):
+            return Wait("servers", f"Restart the till's program. {obstacle}")
+        if obstacle is not None:
+            return Wait("servers", str(obstacle) or repr(obstacle))
+        if entry.state is State.WAITING and entry.progress.wait is not None:
+            return entry.progress.wait
+        return Wait("servers", "The servers have not confirmed the receipt yet.")
+
+
+def _with_approval(entry: Entry) -> Progress:
+    progress = entry.progress
+    if entry.state is State.WAITING and progress.doubt:
+        return replace(progress, doubt="")
+    if entry.state is State.WAITING and entry.sale.original is not None:
+        return replace(progress, ignores_original=True, rejection=None)
+    raise InvalidRequest(
+        f"The receipt {entry.number!r} needs no approval. See `unbooked` for what it waits for."
+    )
+
+
+def _text_of(number: ReceiptNumber) -> str:
+    value = text_id(exact_int(number))
+    if type(value) is int and abs(value) < 10**_NUMBER_CHARS:
+        value = str(value)
+    if not is_text(value, _NUMBER_CHARS, 1):
+        raise InvalidRequest(
+            f"A receipt's number must be an int, a UUID or 1 to {_NUMBER_CHARS} characters."
+        )
+    return str(value)

@@ -1,0 +1,361 @@
+"""Random histories of two tills and a checkout, compared with a model of the shelf.
+
+The model knows only what really moved, and when. Once the paperwork is in, the levels, the ledger
+and the report by event date must equal it. The histories avoid the one stated exception, in which
+a count overtakes a sale that is on its way.
+"""
+
+from __future__ import annotations
+
+import csv
+import random
+from collections import Counter
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+
+import pytest
+from attrs import frozen
+from support.sweeps import sweep
+from support.till_shop import DAY, HOUR, MINUTE, Killed
+
+from distinv import InsufficientStock, OrderStatus, Refused, UnknownItem
+from distinv.api.till_references import is_of_till
+from distinv.sync import Checkout
+
+SKUS = ("MUG", "VASE", "NEW")
+PAUSES = (1, 1, 1, 3, 20, 90, 4 * MINUTE, 20 * MINUTE, 5 * HOUR)
+COMMAND_FAULTS = ("killed", "applied", "applied and killed", "delayed", "delayed and killed")
+
+
+@frozen
+class Movement:
+    reference: str
+    column: str
+    lines: Counter
+    at: datetime
+
+
+class History:
+    def __init__(self, shop, seed):
+        self.shop = shop
+        self.chance = random.Random(seed)
+        self.began = shop.now
+        self.movements = []
+        self.returnable = {}
+        self.orders = {}
+        self.paperwork = []
+        self.entered_since_backup = []
+        self.archived_entries = []
+        self.archived_until = None
+        self.counted_at = shop.now
+        self.is_flaky = True
+        self.numbers = iter(range(1, 10_000))
+        shop.stock(MUG=0, VASE=0)
+        for name in ("till-1", "till-2"):
+            ahead = self.chance.choice([0, -10 * MINUTE, 3 * HOUR, -400 * DAY])
+            shop.open_till(name, ahead=ahead).connection.fault = self.fault
+        self.back_up()
+
+    def run(self, steps=70):
+        events = {
+            self.sell: 10,
+            self.take_back: 3,
+            self.sync: 6,
+            self.deliver: 5,
+            self.enter_paperwork: 2,
+            self.count: 3,
+            self.order: 1.5,
+            self.finish_order: 1.5,
+            self.switch_network: 2,
+            self.restart: 1,
+            self.change_catalog: 1.5,
+            self.touch_claim: 1,
+            self.deliver_delayed: 1.5,
+            self.roll_back_journal: 0.7,
+            self.close_for_weeks: 0.3,
+            self.archive: 0.5,
+            self.back_up: 0.5,
+            self.restore: 0.6,
+        }
+        for event in self.chance.choices(list(events), list(events.values()), k=steps):
+            self.shop.wait(self.chance.choice(PAUSES))
+            event()
+        self.close_books()
+        self.check_books()
+
+    # --- the shelf ----------------------------------------------------------------------------
+
+    def moved(self, column, since=None, until=None):
+        total = Counter()
+        for movement in self.movements:
+            is_within = (since or self.began) <= movement.at <= (until or self.shop.now)
+            if movement.column == column and is_within:
+                total += movement.lines
+        return total
+
+    def shelf(self, until=None):
+        moved = partial(self.moved, until=until)
+        return moved("received") + moved("returned") - moved("sold")
+
+    def some_of(self, units):
+        return +Counter({sku: self.chance.randint(0, min(3, most)) for sku, most in units.items()})
+
+    def move(self, reference, column, lines):
+        self.movements.append(Movement(reference, column, lines, self.shop.now))
+        return self.movements[-1]
+
+    # --- the tills ----------------------------------------------------------------------------
+
+    def desk(self):
+        return self.chance.choice(self.shop.desks)
+
+    def sell(self):
+        desk = self.desk()
+        if lines := self.some_of(self.shelf()):
+            reference = desk.sell(next(self.numbers), lines)
+            self.move(reference, "sold", lines)
+            self.returnable[reference] = Counter(lines)
+            if self.chance.random() < 0.7:
+                self.sync(desk)
+
+    def take_back(self):
+        if not self.returnable:
+            return
+        desk = self.desk()
+        sale = self.chance.choice(list(self.returnable))
+        if lines := self.some_of(self.returnable[sale]):
+            self.returnable[sale] -= lines
+            shown = sale if self.chance.random() < 0.8 else None
+            self.move(desk.take_back(next(self.numbers), lines, sale=shown), "returned", lines)
+            self.sync(desk)
+
+    def fault(self, is_command):
+        if not self.is_flaky:
+            return None
+        if self.chance.random() < 0.05:
+            self.deliver_delayed()
+        if is_command and self.chance.random() < 0.25:
+            return self.chance.choice(COMMAND_FAULTS)
+        return "killed" if self.chance.random() < 0.01 else None
+
+    def sync(self, desk=None):
+        desk = desk or self.desk()
+        try:
+            desk.sync()
+        except Killed:
+            desk.restart()
+
+    def sync_reliably(self):
+        was_flaky = self.is_flaky
+        self.is_flaky = False
+        for desk in self.shop.desks:
+            desk.connection.is_up = True
+            desk.sync()
+        self.is_flaky = was_flaky
+
+    def deliver_delayed(self):
+        if self.shop.now - self.counted_at > timedelta(minutes=5):
+            self.shop.deliver_delayed()
+
+    def switch_network(self):
+        self.desk().connection.is_up = self.chance.random() < 0.6
+
+    def restart(self):
+        self.desk().restart()
+
+    def roll_back_journal(self):
+        desk = self.desk()
+        copy = desk.restart()
+        desk.connection.is_up = True
+        self.sync(desk)
+        self.chance.choice(
+            [self.enter_paperwork] * 3 + [self.close_for_weeks] * 2 + [self.archive]
+        )()
+        desk.restart(copy)
+
+    def close_for_weeks(self):
+        self.shop.wait(HOUR)
+        self.shop.deliver_delayed()  # A session, and thus a command, expires before any key does.
+        self.shop.wait(self.chance.randint(8, 15) * DAY)
+        self.back_up()  # The tills do not keep their receipts forever.
+
+    # --- the web shop -------------------------------------------------------------------------
+
+    def checkout(self):
+        return Checkout(self.shop.store, "web", since=self.began)
+
+    def order(self):
+        number = str(next(self.numbers))
+        if lines := self.some_of(dict.fromkeys(SKUS, 2)):
+            with suppress(InsufficientStock, UnknownItem):
+                self.checkout().reserve(number, lines)
+                self.orders[number] = lines
+
+    def finish_order(self):
+        if not self.orders:
+            return
+        number, lines = self.orders.popitem()
+        checkout = self.checkout()
+        (reservation,) = self.shop.store.iter_reservations(reference=checkout.reference(number))
+        assert reservation.state == "committed"
+        assert {line.sku: line.quantity for line in reservation.lines} == lines
+        if lines - self.shelf():  # An offline till has sold the goods.
+            checkout.cancel(number)
+            return
+        checkout.ship(number, lines, occurred_at=self.shop.now)
+        self.entered_since_backup.append(self.move(checkout.reference(number), "sold", lines))
+
+    # --- the office ---------------------------------------------------------------------------
+
+    def deliver(self):
+        lines = Counter({self.chance.choice(SKUS): self.chance.randint(1, 9)})
+        delivery = self.move(f"delivery-{next(self.numbers)}", "received", lines)
+        if self.chance.random() < 0.5:
+            self.enter(delivery)
+        else:
+            self.paperwork.append(delivery)
+
+    def count(self):
+        sku = self.chance.choice(SKUS)
+        is_on_paper = self.chance.random() < 0.3
+        if is_on_paper:
+            self.shop.wait(MINUTE)
+        units = self.shelf()[sku]
+        self.counted_at = self.shop.now
+        if is_on_paper:
+            self.shop.wait(1)
+            self.sync()
+            self.shop.wait(HOUR)
+        with suppress(Refused):
+            self.shop.count(sku, units, self.counted_at)
+
+    def enter(self, movement):
+        store = self.shop.store
+        book = store.purchase if movement.column == "sold" else store.receive
+        try:
+            book(
+                movement.lines,
+                reference=movement.reference,
+                reason=movement.column,
+                occurred_at=movement.at,
+            )
+        except Refused:
+            self.paperwork.append(movement)
+        else:
+            self.entered_since_backup.append(movement)
+
+    def enter_paperwork(self):
+        self.shop.wait(6 * MINUTE)
+        paperwork = self.paperwork
+        self.paperwork = []
+        for movement in paperwork:
+            self.enter(movement)
+
+    def change_catalog(self):
+        self.shop.store.put_item(self.chance.choice(SKUS), discontinued=self.chance.random() < 0.3)
+
+    def touch_claim(self):
+        store = self.shop.store
+        if claims := list(store.iter_reservations("waiting")):
+            with suppress(InsufficientStock):
+                self.chance.choice([store.commit, store.release])(self.chance.choice(claims))
+
+    def entries(self):
+        return [*self.archived_entries, *self.shop.store.iter_ledger()]
+
+    def archive(self):
+        self.shop.wait(HOUR)
+        self.shop.deliver_delayed()
+        self.archived_entries = self.entries()
+        self.archived_until = self.shop.now
+        self.shop.archive()
+
+    def back_up(self):
+        self.backup = self.shop.back_up(), self.archived_entries
+        self.entered_since_backup = []
+
+    def restore(self):
+        path, self.archived_entries = self.backup
+        self.shop.replace_store(path)
+        self.orders.clear()
+        self.checkout().reconcile(lambda order: OrderStatus("cancelled"), grace=0)
+        self.paperwork += self.entered_since_backup
+        self.entered_since_backup = []
+        self.sync()
+        self.sync_reliably()
+
+    def booked(self, reference):
+        units = Counter()
+        for entry in self.entries():
+            if entry.reference == reference and entry.kind != "already_counted":
+                assert entry.occurred_at == self.movement(reference).at
+                units[entry.sku] += abs(entry.delta)
+        return units
+
+    def movement(self, reference):
+        return next(each for each in self.movements if each.reference == reference)
+
+    def decide(self, desk, receipt):
+        """Look a receipt up in the archive, as a person would."""
+        assert self.archived_until is not None, receipt
+        movement = self.movement(receipt.reference)
+        missing = movement.lines - self.booked(receipt.reference)
+        if missing == Counter(receipt.lines):
+            desk.book_anyway(receipt.number)
+            return
+        desk.dismiss(receipt.number)
+        if missing:
+            self.paperwork.append(
+                Movement(movement.reference, movement.column, missing, movement.at)
+            )
+
+    def close_books(self):
+        self.is_flaky = False
+        self.shop.wait(HOUR)
+        self.shop.deliver_delayed()
+        while self.orders:
+            self.finish_order()
+        for sku in SKUS:
+            self.shop.store.put_item(sku, discontinued=False)
+        # A sale and its return both wait while the books have nothing to sell.
+        self.enter(self.move("last delivery", "received", Counter(dict.fromkeys(SKUS, 30))))
+        for _ in range(4):
+            self.enter_paperwork()
+            self.sync_reliably()
+            self.sync_reliably()
+            for desk in self.shop.desks:
+                for receipt in desk.unbooked():
+                    if receipt.waits_for in ("person", "sale"):
+                        self.decide(desk, receipt)
+
+    def check_books(self):
+        store = self.shop.store
+        assert [desk.unbooked() for desk in self.shop.desks] == [[], []]
+        assert not self.paperwork
+        for movement in self.movements:
+            if is_of_till(movement.reference):
+                assert self.booked(movement.reference) == movement.lines, movement
+        for level in store.levels(SKUS):
+            assert level.on_hand == level.available == self.shelf()[level.sku]
+        since = (self.archived_until or self.began) + timedelta(seconds=0.5)
+        ends = [each.at + timedelta(seconds=0.5) for each in self.movements if each.at > since]
+        self.check_report(since, self.chance.choice(ends))
+        self.check_report(since, ends[-1])
+
+    def check_report(self, since, until):
+        path = self.shop.folder / "report.csv"
+        self.shop.store.export(path, what="report", since=since, until=until, dated_by="event")
+        with path.open() as file:
+            rows = list(csv.DictReader(file))
+        expected = {
+            name: self.moved(name, since, until) for name in ("received", "sold", "returned")
+        }
+        expected |= {"closing": self.shelf(until), "count_difference": Counter()}
+        for column, units in expected.items():
+            assert Counter({row["sku"]: int(row[column]) for row in rows}) == units, column
+
+
+@pytest.mark.parametrize("seed", sweep(range(300), default=20))
+def test_tills_and_a_checkout_book_what_happened_on_the_shelf(shop, seed):
+    History(shop, seed).run()
