@@ -16,13 +16,14 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from distinv.api.till_claims import OpenClaims
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
 from distinv.inventory.protocol.barcodes import codes_of
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import Effect, Kind, LineEffect
-from distinv.inventory.protocol.outcomes import CountRow, LevelRow, ThresholdRow
+from distinv.inventory.protocol.outcomes import CountRow, LevelRow, ReservationRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.inventory.protocol.sellable import sellable_units
 from distinv.model import Change, Item, Level, Location
@@ -72,6 +73,7 @@ class StockCopy:
         With servers before protocol 3, the mapping may be incomplete. It always covers the items
         that are low on stock, because the history records the reorder point when stock becomes low.
         """
+        self.till_claims = OpenClaims()
         self._levels: dict[str, dict[str, bytes]] = {}
         """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
         self._buffer = bytearray()
@@ -112,6 +114,8 @@ class StockCopy:
                         skus[at : at + is_listed] = [line.sku] if line.on_hand else []
                 if type(effect.subject) is CountRow:
                     self.counted_at = row.seq
+                elif type(effect.subject) is ReservationRow:
+                    self.till_claims.update([effect.subject])
                 elif not effect.lines:
                     self._apply_to_catalog(effect, row.seq)
         self._recent.extend(history.rows)

@@ -15,18 +15,30 @@ from distinv.api.reorder_points import thresholds_after
 from distinv.api.stock_copy import StockCopy
 from distinv.client.follower_pages import FollowerPages
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.inventory.protocol.outcomes import LevelRow, ReservationRow
 from distinv.inventory.protocol.queries import LevelListQuery
-from distinv.model import LowStock, Page
+from distinv.model import LowStock, Page, ReservationState
 
 _SUMMED_ROWS = 250
 """Size of a page for which an older server adds up the levels of every item."""
 
 
 async def read_lists(pages: FollowerPages, copy: StockCopy) -> None:
-    """Add all items, levels and reorder points to a copy."""
+    """Add all items, levels, reorder points and claims of tills to a copy."""
+    # A state that no level has is not listed. Claims that enter it later are in the history.
+    states: set[ReservationState] = set()
+
+    def add_levels(page: Page[LevelRow]) -> None:
+        copy.add_levels(page)
+        if any(row.waiting for row in page):
+            states.add("waiting")
+        if any(row.committed for row in page):
+            states.add("committed")
+
     await pages.read(partial(query_builders.list_items, "", limit=paging.PAGE_ROWS), copy.add_items)
-    await pages.read(_levels_after, copy.add_levels)
+    await pages.read(_levels_after, add_levels)
+    for state in sorted(states):
+        await pages.read(partial(_reservations_after, state), copy.till_claims.update)
     await _read_reorder_points(pages, copy)
 
 
@@ -45,6 +57,13 @@ async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:
         await pages.read(partial(query_builders.list_reorder_points, "", limit=_SUMMED_ROWS), add)
         return
     await pages.read(partial(query_builders.list_low_stock, "", limit=_SUMMED_ROWS), add)
+
+
+def _reservations_after(
+    state: ReservationState, cursor: Any
+) -> PreparedQuery[Page[ReservationRow]]:
+    query = query_builders.list_reservations(state, after=cursor, limit=paging.PAGE_ROWS).query
+    return PreparedQuery(query, lambda answer: Page(answer.reservations, answer.next, answer.seq))
 
 
 def _levels_after(cursor: Any) -> PreparedQuery[Page[LevelRow]]:

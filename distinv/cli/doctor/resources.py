@@ -56,7 +56,8 @@ _REJECTED_AND_REMEDY = {
     "keys_max": ("commands with a new idempotency key", "Wait for old keys to expire"),
     "reservations_max": (
         "new reservations",
-        "Fulfill or release forgotten reservations (see `distinv reservations`)",
+        "Fulfill or release forgotten reservations (see `distinv reservations`) other than "
+        "those of tills and checkouts",
     ),
     "counts_max": ("new stocktakes", "Apply or discard stocktakes (see `distinv count list`)"),
     "locations_max": ("new locations", "Delete unused locations"),

@@ -39,6 +39,10 @@ _RESERVATION_COLUMNS = (
 _OPTIONAL_COLUMNS = frozenset({"waiting", "superseded", "barcodes", "occurred_at"})
 """Columns that `show` prints only if a row has a value for them."""
 _OPEN_STATES = ("held", "committed", "waiting")
+_ABOUT_CLAIMS = (
+    "note: open units with a reference till:NAME:NUMBER are sold, but not in the books. Do not "
+    "commit or fulfill them. Enter the missing delivery or count the item, and the till books them."
+)
 
 
 def show(
@@ -104,6 +108,8 @@ def print_reservations(reservations: Sequence[Reservation]) -> None:
 
     Once any units have been shipped, the table also shows how many, and how many are still open.
     """
+    from distinv.api.till_claims import is_open_claim
+
     rows = []
     for each in reservations:
         shipped = {(line.sku, line.location): line.quantity for line in each.fulfilled}
@@ -120,3 +126,5 @@ def print_reservations(reservations: Sequence[Reservation]) -> None:
     print_table(
         [_RESERVATION_COLUMNS[at] for at in shown], [[row[at] for at in shown] for row in rows]
     )
+    if any(map(is_open_claim, reservations)):
+        say(_ABOUT_CLAIMS)

@@ -13,6 +13,7 @@ from distinv.errors import DistinvError, Unavailable
 from distinv.model import MAIN, Item, LedgerEntry, Level
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import Movement, movements_of
+from distinv.web.page.overview import stock_of
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 HISTORY = 200
@@ -29,15 +30,16 @@ async def _show(visit: Visit) -> Response:
     copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
     levels = copy.levels(item.sku)
     available, shortage = copy.available(item.sku), copy.shortage(item.sku)
+    stocks = {level.location: stock_of(copy, item, level.location) for level in levels}
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
-    visit.stop_if_unchanged(item.version, quantities, available, shortage, reorder_point)
+    visit.stop_if_unchanged(item.version, quantities, stocks, available, shortage, reorder_point)
     entries = await _history(visit, item.sku)
     charted = _since_change_of_unit(entries or (), item)
     return visit.render(
         "article",
         item=item,
-        levels=levels,
+        stocks=stocks,
         available=available,
         shortage=shortage,
         reorder_point=reorder_point,

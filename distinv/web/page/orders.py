@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import cache, partial
 from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
 from distinv.api.history.features import Feature
+from distinv.api.till_claims import is_claim
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
+from distinv.web.page import till_claims
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
@@ -24,6 +26,9 @@ from distinv.web.page.search import filtered
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
 _LINES = 100
+_QUERY_ROWS_MAX = 1_000
+_REFILLS_MAX = 4
+"""Maximum number of further queries for a page of orders from which claims were removed."""
 _OPEN: tuple[ReservationState, ...] = ("held", "committed", "waiting")
 _STATES: dict[str, tuple[ReservationState | None, ...]] = {
     "open": _OPEN,
@@ -66,6 +71,8 @@ async def _orders(visit: Visit) -> Response:
 async def _order(visit: Visit) -> Response:
     visit.stop_if_unchanged(visit.stock.copy.position)
     order = await _read(visit)
+    if is_claim(order):
+        return till_claims.show(visit, order)
     lines = _lines_of(visit, order)
     page, pages = page_number(visit, len(lines), _LINES)
     missing_first = sorted(lines, key=lambda line: not line.missing)
@@ -77,6 +84,9 @@ async def _order(visit: Visit) -> Response:
         page=page,
         pages=pages,
         goods=_goods_of(lines),
+        has_claimed_goods=any(
+            line.missing and visit.is_claimed(line.item.sku, line.location) for line in lines
+        ),
         may_advance=order.state in _OPEN and visit.may("sell", locations),
     )
 
@@ -88,6 +98,8 @@ async def _advance(visit: Visit) -> Response:
     action = visit.form.get("action", "")
     commands = {"commit": client.commit, "ship": client.fulfill, "cancel": client.release}
     order = await _read(visit)
+    if is_claim(order):
+        return await till_claims.release(visit, order)
     shown = visit.form.get("version", "")
     try:
         if action not in commands:
@@ -159,17 +171,17 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
     ) -> Page[Reservation]:
         pages: list[Page[Reservation]] = []
         for state in _STATES[show]:  # A query can filter by only one state.
+            query = partial(
+                visit.client.list_reservations,
+                state,
+                sku=sku,
+                reference=reference,
+                newest_first=newest_first,
+                timeout=READ_TIMEOUT_S,
+            )
             try:
-                page = await visit.client.list_reservations(
-                    state,
-                    sku=sku,
-                    reference=reference,
-                    after=after,
-                    # The additional row shows whether there is another page.
-                    limit=min(limit + 1, 1_000),
-                    newest_first=newest_first,
-                    timeout=READ_TIMEOUT_S,
-                )
+                # The additional row shows whether there is another page.
+                page = await _without_claims(query, after, min(limit + 1, _QUERY_ROWS_MAX))
             except InvalidRequest:
                 # Servers before protocol 3 know no backorders.
                 if state != "waiting" or not visit.has_server_before(Feature.BACKORDERS):
@@ -179,6 +191,22 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
         return _merged(pages, limit, newest_first=newest_first)
 
     return filtered(visit, search)
+
+
+async def _without_claims(
+    query: Callable[..., Awaitable[Page[Reservation]]], after: Cursor | None, wanted: int
+) -> Page[Reservation]:
+    """Read a page of orders, and read further if claims took their places. It may get longer."""
+    orders: list[Reservation] = []
+    limit = wanted
+    for _query in range(1 + _REFILLS_MAX):
+        page = await query(after=after, limit=limit)
+        orders += [order for order in page if not is_claim(order)]
+        after = page.next
+        if after is None or len(orders) >= wanted or not any(map(is_claim, page)):
+            break
+        limit = _QUERY_ROWS_MAX
+    return Page(tuple(orders), after)
 
 
 def _merged(pages: list[Page[Reservation]], limit: int, *, newest_first: bool) -> Page[Reservation]:
@@ -216,7 +244,9 @@ def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
         if order.state == "waiting" and quantity > 0:
             level = visit.stock.copy.level(sku, location)
             free = _free_units(visit, level, location)
-            missing = max(0, quantity - free)
+            # Claimed units have left the shelf, however old this order is.
+            claimed = visit.stock.copy.till_claims.units(sku, location).waiting
+            missing = max(0, quantity - max(0, free - claimed))
             is_contested = free < level.waiting
         line = OrderLine(
             visit.item(sku),

@@ -9,8 +9,9 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.api.stock_copy import Selection, StockCopy
+from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError
-from distinv.model import MAIN, Item
+from distinv.model import MAIN, Change, Item, Reservation
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -45,6 +46,8 @@ class Stock(NamedTuple):
     on_hand: int
     reserved: int
     waiting: int
+    claimed: int
+    """Units that are sold, but not in the books. `reserved` and `waiting` exclude them."""
     available: int
     available_anywhere: int
     reorder_point: int | None
@@ -73,11 +76,18 @@ async def _overview(visit: Visit) -> Response:
         totals=totals,
         page=page,
         pages=pages,
-        rows=[_stock_of(copy, item, chosen.location) for item in items],
+        rows=[stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice((change for change in copy.recent() if change.lines), RECENT)),
+        leaves_claim=_leaves_claim,
         servers_are_well=_are_servers_well(visit),
         elections=elections,
     )
+
+
+def _leaves_claim(change: Change) -> bool:
+    """Return whether a change has opened a till's claim, or changed one that is still open."""
+    reservations = [subject for subject in change.subjects if isinstance(subject, Reservation)]
+    return any(map(is_open_claim, reservations))
 
 
 async def _elections(visit: Visit) -> list[str]:
@@ -116,32 +126,35 @@ async def table(visit: Visit) -> Table:
     copy = visit.stock.copy
     chosen = _filter(visit)
     _total, items = chosen.find(copy, 0, len(copy.items))
+    claim_headings = [_("Sold, but not in the books")] if copy.till_claims else []
 
     def amounts(item: Item, *numbers: int | None) -> Row:
         return [None if number is None else item.from_units(number) for number in numbers]
 
+    def claimed(stock: Stock) -> Row:
+        return amounts(stock.item, stock.claimed) if claim_headings else []
+
     def levels() -> Iterator[Row]:
         for item in items:
             for location in _locations_to_list(copy, item, chosen):
-                stock = _stock_of(copy, item, location)
+                stock = stock_of(copy, item, location)
                 numbers = stock.on_hand, stock.reserved, stock.waiting, stock.available
                 row = amounts(item, *numbers, stock.reorder_point)
-                yield [item.sku, item.name, item.unit, *row, location]
+                yield [item.sku, item.name, item.unit, *row, location, *claimed(stock)]
 
     def shortages() -> Iterator[Row]:
         for item in items:
-            stock = _stock_of(copy, item, "")
+            stock = stock_of(copy, item, "")
             row = amounts(item, stock.available, stock.waiting, stock.reorder_point)
-            yield [item.sku, item.name, item.unit, *row]
+            yield [item.sku, item.name, item.unit, *row, *claimed(stock)]
 
     headings = [_("SKU"), _("Name"), _("Unit")]
     if chosen.show == "all":
         headings += [_("On hand"), _("Reserved"), _("Backordered"), _("Available")]
-        return Table(
-            "stock", [*headings, _("Reorder point"), _("Location")], cooperatively(levels())
-        )
+        headings += [_("Reorder point"), _("Location")]
+        return Table("stock", headings + claim_headings, cooperatively(levels()))
     headings += [_("Available at all locations"), _("Backordered"), _("Reorder point")]
-    return Table(f"stock-{chosen.show}", headings, cooperatively(shortages()))
+    return Table(f"stock-{chosen.show}", headings + claim_headings, cooperatively(shortages()))
 
 
 def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]:
@@ -157,15 +170,17 @@ def _filter(visit: Visit) -> Filter:
     return Filter(text, show if show in _SELECTIONS else "all", visit.query.get("location", ""))
 
 
-def _stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
+def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
     """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
     sellable = [level for level in levels if _is_sellable(copy, level.location)]
+    claimed = copy.till_claims.units(item.sku, location)
     return Stock(
         item,
         sum(level.on_hand for level in levels),
-        sum(level.reserved + level.committed for level in levels),
-        sum(level.waiting for level in levels),
+        sum(level.reserved + level.committed for level in levels) - claimed.committed,
+        sum(level.waiting for level in levels) - claimed.waiting,
+        claimed.total,
         sum(level.available for level in sellable),
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),

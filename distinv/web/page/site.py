@@ -40,6 +40,7 @@ from distinv.web.page import (
     report,
     scanning,
     stocktakes,
+    till_claims,
     undo,
     uploads,
 )
@@ -61,6 +62,7 @@ _MODULES = (
     items,
     item_form,
     locations,
+    till_claims,
     orders,
     history,
     report,

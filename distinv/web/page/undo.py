@@ -7,7 +7,6 @@ from contextlib import suppress
 
 from starlette.responses import Response
 
-from distinv.api.open_orders import obstacles_of
 from distinv.errors import DistinvError, InsufficientStock, NotFound
 from distinv.model import Item, Line
 from distinv.web.page.booking import Booking, read_booking
@@ -135,7 +134,7 @@ async def _undo(visit: Visit) -> Response:
         receipt = await visit.client.reverse(seq, reason=reason, idempotency_key=booking.undo_key)
         await visit.catch_up(receipt.seq)
     except InsufficientStock as error:
-        is_ordered = len(obstacles_of(error)) == len(error.shortages)
+        is_ordered = len(visit.ordered_obstacles(error)) == len(error.shortages)
         return visit.render(
             "undo", 409, shortages=error.shortages, is_ordered=is_ordered, may_retry=False
         )

@@ -229,6 +229,19 @@ class Visit:
     def name_of(self, sku: str) -> str:
         return self.item(sku).name or sku
 
+    def is_claimed(self, sku: str, location: str = "") -> bool:
+        """Return whether units of an item are sold, but not in the books."""
+        return self.stock.copy.till_claims.units(sku, location).total > 0
+
+    def ordered_obstacles(self, error: ShortageError) -> dict[Shortage, Obstacle]:
+        """Return the shortages that orders have caused, with no committed claim among them."""
+        claims = self.stock.copy.till_claims
+        return {
+            short: obstacle
+            for short, obstacle in obstacles_of(error).items()
+            if not claims.units(short.sku, short.location).committed
+        }
+
     # --- links --------------------------------------------------------------------------------
 
     def url(self, path: str, /, **query: object) -> str:
@@ -397,11 +410,15 @@ class Visit:
 
     def _explain_shortages(self, error: ShortageError) -> str:
         _ = self.language
-        obstacles = obstacles_of(error)
+        obstacles = self.ordered_obstacles(error)
         skus = "; ".join(self._describe(short, obstacles.get(short)) for short in error.shortages)
         if len(obstacles) == len(error.shortages) and obstacles:
             return _("Not booked: open orders prevent lowering the stock of {skus}.", skus=skus)
-        return _("Not booked: not enough stock of {skus}.", skus=skus)
+        text = _("Not booked: not enough stock of {skus}.", skus=skus)
+        if any(self.is_claimed(short.sku, short.location) for short in error.shortages):
+            hint = _("Some of these goods are sold, but not in the books. See the item's page.")
+            return f"{text} {hint}"
+        return text
 
     def _describe(self, shortage: Shortage, obstacle: Obstacle | None) -> str:
         _, item = self.language, self.stock.copy.items.get(shortage.sku)

@@ -1,0 +1,27 @@
+"""The manual's job for backorders leaves tills and checkouts their reservations and their goods."""
+
+from __future__ import annotations
+
+import pytest
+from documents import DOCS, blocks
+
+from distinv import InventoryStore
+
+REFERENCES = ["checkout:web:1", "order-2", None, "till:front:4"]
+
+
+@pytest.mark.parametrize(
+    ("delivered", "expected"), [(2, []), (3, ["order-2"]), (4, ["order-2", None])]
+)
+def test_commit_backorders_serves_only_ordinary_orders(delivered, expected):
+    page = blocks(DOCS / "use/orders.md")
+    (job,) = [block for block in page if "def commit_backorders(" in block.text]
+    commit_backorders = job.execute()["commit_backorders"]
+    with InventoryStore() as store:
+        store.put_item("LAMP")
+        for reference in REFERENCES:
+            store.backorder({"LAMP": 1}, reference=reference)
+        store.receive({"LAMP": delivered})
+        for _ in range(2):
+            commit_backorders(store)
+            assert [order.reference for order in store.iter_reservations("committed")] == expected
