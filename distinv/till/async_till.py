@@ -141,11 +141,12 @@ class Till:
     async def book_anyway(self, number: ReceiptNumber) -> None:
         """Confirm that the inventory lacks a receipt's open lines, where the till cannot tell.
 
-        A return that waits for its sale is booked without that sale instead.
+        A return that waits for its sale is booked without that sale instead. A sale that the
+        servers have rejected, for example because of a limit, is sent again.
 
         Raises:
             NotFound: The journal has no such receipt.
-            InvalidRequest: The receipt is neither in doubt nor a waiting return.
+            InvalidRequest: The receipt waits for none of these.
         """
         await self._change(lambda register: register.book_anyway(number))
 

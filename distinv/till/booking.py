@@ -9,7 +9,8 @@ Invariants:
    inventory never makes a receipt look unbooked.
 3. A movement has the time of its receipt. It is not sent while the servers would ignore that time
    and a later count is known.
-4. A rejected command is not sent again until its situation has changed.
+4. A rejected command is not sent again until its situation has changed. If the cause cannot be
+   read, the next day or process counts as a change.
 """
 
 from __future__ import annotations
@@ -70,10 +71,11 @@ class Booking:
         self.has_sent = False
         """Whether a command has taken effect, or may still do so."""
         self.is_saved = False
+        self._update(time_us=self.time_us)
 
     @property
     def time_us(self) -> int:
-        return self._context.clock.time_of(self.entry.stamp)
+        return self._context.clock.time_of(self.entry)
 
     @property
     def age_us(self) -> int:
@@ -83,7 +85,7 @@ class Booking:
         entry = self.entry
         original = None
         if entry.sale.original is not None and not entry.progress.ignores_original:
-            original = await read_original(self._context, entry.sale.original)
+            original = await read_original(self._context, entry)
         age = Age.of(self.age_us)
         return Situation(entry, self._context.location, self.time_us, age, shelf, original)
 
@@ -100,7 +102,7 @@ class Booking:
             return await self._try_last(steps.purchase(units, location))
         if sale.original is None:
             return await self._try_last(steps.receive(units, location))
-        for seq, sold in (await read_original(self._context, sale.original)).items():
+        for seq, sold in (await read_original(self._context, self.entry)).items():
             if seq and units <= sold:
                 return await self._try_last(steps.reverse(units, location, seq))
         return False
@@ -134,8 +136,7 @@ class Booking:
     async def read(self) -> Reading:
         """Bring the entry's trace up to date."""
         reading = await read_trace(self._context, self.entry)
-        if self.entry.state is State.NEW and self._knows_all_commands and not self.has_sent:
-            self._warn_if_repeated_late(reading)
+        self._adopt_booked_time(reading)
         self._update(doubt=self.entry.progress.doubt or await self._doubt(reading))
         self._adopt(reading.trace, reading.ledger.seq)
         return reading
@@ -149,11 +150,21 @@ class Booking:
             return _MAY_BE_ARCHIVED
         return ""
 
-    def _warn_if_repeated_late(self, reading: Reading) -> None:
-        if reading.ledger.entries and not reading.has_other_sale:
-            first = reading.ledger.entries[0]
-            if self.time_us - time_us_of(first.occurred_at or first.at) > RETRY_US:
-                warn_of_late_retry(self._reference)
+    def _adopt_booked_time(self, reading: Reading) -> None:
+        note = self.entry.sale.note
+        for booked in reading.ledger.entries:
+            if booked.note == note and booked.occurred_at is not None:
+                time_us = time_us_of(booked.occurred_at)
+                if self.time_us - time_us > RETRY_US:
+                    warn_of_late_retry(self._reference)
+                self._update(time_us=time_us)
+                return
+
+    def forget_refusal(self) -> None:
+        """Allow another attempt after a rejection whose cause, such as a limit, cannot be read."""
+        rejection = self.entry.progress.rejection
+        if rejection is not None and rejection.waits_for == "person":
+            self._update(rejection=None)
 
     async def settle(self, reading: Reading | None = None) -> None:
         """Book all that can be booked, and record what the rest waits for."""
@@ -208,10 +219,7 @@ class Booking:
             wait = progress.rejection
         else:
             wait = situation.wait()
-        versions = [level.version for level in situation.shelf.levels.values()]
-        if not is_final or max(versions, default=0) > self.entry.checked_seq:
-            return replace(wait, situation="")  # A claim may have changed since it was read.
-        return replace(wait, situation=situation.fingerprint())
+        return replace(wait, situation=situation.fingerprint() if is_final else "")
 
     async def _release_claims(self) -> None:
         claims = [claim for claim in self.entry.progress.trace.claims if claim.open]

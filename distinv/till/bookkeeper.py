@@ -7,8 +7,9 @@ from contextlib import contextmanager
 
 from distinv._util.clock import monotonic_s
 from distinv.api.history.counts import LatestCount
+from distinv.api.history.reading import latest_seq
 from distinv.config import SECOND
-from distinv.errors import DistinvError
+from distinv.errors import DistinvError, Rejected
 from distinv.till.booking import Booking
 from distinv.till.context import LOGGER, Context
 from distinv.till.continuity import follow_history
@@ -16,7 +17,7 @@ from distinv.till.journal_file import JournalError
 from distinv.till.records import Entry, State, Trace
 from distinv.till.shelf import Age, Shelf, read_counts, read_shelf
 from distinv.till.situation import WAIT_FOR_TIME
-from distinv.till.traces import read_entries
+from distinv.till.traces import ClaimWatch, read_entries
 
 _HOUR_US = 3_600 * SECOND
 _DAY_US = 24 * _HOUR_US
@@ -29,6 +30,8 @@ _POLL_S = 2.0
 _POLL_PAUSE_FACTOR = 10
 """The pause after a look at the waiting receipts, as a multiple of its duration."""
 _RETRY_S = 1.0
+_RETRY_REJECTED_S = 300.0
+"""The pause after a rejection that concerns all receipts, because each attempt is logged."""
 
 
 class Bookkeeper:
@@ -39,11 +42,9 @@ class Bookkeeper:
         self._journal = context.journal
         self.obstacle: Exception | None = None
         """The error that keeps the till from booking anything."""
-        self._inherited_id = self._journal.newest_id()
-        """The last receipt that an earlier process recorded."""
         self._unsaved: set[int] = set()
         """The receipts with a command whose outcome the journal lacks."""
-        self._offline_id = self._inherited_id
+        self._offline_id = self._journal.inherited_id
         """The last receipt that was recorded before the current connection."""
         self._confirmed_id = 0
         """The last new receipt, if it was new to the servers too, and otherwise 0."""
@@ -51,6 +52,8 @@ class Bookkeeper:
         self._reviewed_us: int | None = None
         self._pruned_us: int | None = None
         self._poll_at_s = 0.0
+        self._polled_seq = 0
+        self._is_journal_checked = False
 
     async def run_in_background(self) -> float:
         """Do the work that is due, and return the seconds until there may be more."""
@@ -59,7 +62,7 @@ class Bookkeeper:
         except Exception as error:  # Nobody else would see it, and it may pass.
             self._on_failure(error)
         if self.obstacle is not None:
-            return _RETRY_S
+            return _RETRY_REJECTED_S if isinstance(self.obstacle, Rejected) else _RETRY_S
         return max(0.0, self._poll_at_s - monotonic_s())
 
     async def run(self, *, polls: bool = True) -> None:
@@ -100,7 +103,9 @@ class Bookkeeper:
 
     async def _follow_history(self) -> None:
         if self._has_passed(_HOUR_US, self._followed_us):
-            await follow_history(self._context)
+            await follow_history(self._context, checks_journal=not self._is_journal_checked)
+            self._is_journal_checked = True
+            self._polled_seq = 0
             self._offline_id = await self._context.on_disk(self._journal.newest_id)
             self._followed_us = self._context.clock.local_us()
 
@@ -117,10 +122,11 @@ class Bookkeeper:
 
     async def _is_unchanged(self, entry: Entry) -> bool:
         """Return whether no person has decided about a receipt since it was read."""
-        return await self._context.on_disk(self._journal.find, entry.number) == entry
+        current = await self._context.on_disk(self._journal.find, entry.number)
+        return current is not None and current.revision == entry.revision
 
     def _knows_all_commands(self, entry: Entry) -> bool:
-        if entry.id <= self._inherited_id or entry.id in self._unsaved:
+        if entry.id <= self._journal.inherited_id or entry.id in self._unsaved:
             return False
         return entry.state is State.NEW or entry.inventory == self._journal.position.inventory
 
@@ -164,7 +170,7 @@ class Bookkeeper:
 
     def _needs_counts(self, entry: Entry) -> bool:
         clock = self._context.clock
-        age_us = clock.now_us() - clock.time_of(entry.stamp)
+        age_us = clock.now_us() - clock.time_of(entry)
         if entry.id > self._offline_id and age_us < _FRESH_US:
             return False
         return Age.of(age_us) is Age.PROMPT
@@ -195,8 +201,11 @@ class Bookkeeper:
         entry = booking.entry
         if entry.state is not State.NEW or not self._confirmed_id:
             return False
+        lacked_us = self._journal.position.lacked_receipts_us
+        if lacked_us is not None and booking.time_us - lacked_us < KEPT_US:
+            return False
         if self._knows_all_commands(entry):
-            return self._confirmed_id > self._inherited_id
+            return self._confirmed_id > self._journal.inherited_id
         if entry.inventory != self._journal.position.inventory or booking.age_us > _HOUR_US:
             return False
         # The key of a claim that the ledger does not show has not expired yet.
@@ -221,32 +230,43 @@ class Bookkeeper:
         self._poll_at_s = now_s + max(_POLL_S, _POLL_PAUSE_FACTOR * (now_s - began_s))
 
     async def _poll_once(self, *, reads_all: bool) -> bool:
+        page = await self._page(State.WAITING, 0)
+        if not page:
+            return False
         has_moved = False
-        after_id = 0
-        while page := await self._page(State.WAITING, after_id):
+        seq = await latest_seq(self._context.backend)
+        claims = ClaimWatch(self._context, self._polled_seq)
+        while page:
             shelf = await read_shelf(self._context, [sku for each in page for sku in each.missing])
             for entry in page:
                 with self._visit(entry) as booking:
-                    await self._continue(booking, shelf, must_read=reads_all)
+                    if reads_all:
+                        booking.forget_refusal()
+                    has_changed = await claims.has_changed(entry, shelf)
+                    await self._continue(booking, shelf, reads_all, has_changed)
                 has_moved |= booking.has_sent
                 if booking.is_saved:
                     await self._book_new()
-            after_id = page[-1].id
+            page = await self._page(State.WAITING, page[-1].id)
+        self._polled_seq = seq
         return has_moved
 
-    async def _continue(self, booking: Booking, shelf: Shelf, *, must_read: bool) -> None:
+    async def _continue(
+        self, booking: Booking, shelf: Shelf, must_read: bool, has_changed: bool
+    ) -> None:
         entry = booking.entry
         clock = self._context.clock
-        if Age.of(booking.age_us) is not Age.LATE:  # A clock that was set back may be the reason.
+        if booking.age_us < 0:  # The clock has been set back, and the receipt would wait for it.
             await clock.measure()
         situation = await booking.situation(shelf)
         wait = entry.progress.wait
         assert wait is not None
-        if not must_read and wait.situation == situation.fingerprint():
+        if not (must_read or has_changed) and wait.situation == situation.fingerprint():
             return
         if not await self._is_unchanged(entry):
             return
-        if wait == WAIT_FOR_TIME and entry.inventory == self._journal.position.inventory:
+        is_as_saved = not has_changed and entry.inventory == self._journal.position.inventory
+        if wait == WAIT_FOR_TIME and is_as_saved:  # The whole receipt is claimed.
             if situation.age is Age.DELAYED and situation.wait() == WAIT_FOR_TIME:
                 return
             if clock.is_current and await booking.try_claim(situation):

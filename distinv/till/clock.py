@@ -10,11 +10,10 @@ from distinv.api.backend import Backend
 from distinv.config import SECOND
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.till.records import Stamp
+from distinv.till.records import Entry, Stamp
 
 _TOLERANCE_US = 2 * SECOND
 _MEASUREMENTS_MAX = 3
-_NO_RESERVATION = 2**63 - 1
 
 
 class _TimeCall(calls.Call[int]):
@@ -25,8 +24,11 @@ class _TimeCall(calls.Call[int]):
 
 
 class TillClock:
-    def __init__(self, backend: Backend, clock: Callable[[], int] | None, last: Stamp) -> None:
+    def __init__(
+        self, backend: Backend, location: str, clock: Callable[[], int] | None, last: Stamp
+    ) -> None:
         self._backend = backend
+        self._location = location
         self._is_system_clock = clock is None and backend.own_clock is None
         self.local_us = clock or backend.own_clock or backend.clock_us
         if type(self.local_us()) is not int:
@@ -43,8 +45,11 @@ class TillClock:
         is_measured = self._is_as_measured()  # Read first, because another thread may be measuring.
         return Stamp(self.local_us(), self._offset_us, is_measured, self._contact_us)
 
-    def time_of(self, stamp: Stamp) -> int:
-        """Return the servers' time of a stamp, which lies between its last contact and now."""
+    def time_of(self, entry: Entry) -> int:
+        """Return the servers' time of a receipt, which lies between its last contact and now."""
+        if entry.progress.time_us is not None:
+            return entry.progress.time_us
+        stamp = entry.stamp
         offsets_us = [self._offset_us, stamp.offset_us]
         if stamp.is_measured:
             offsets_us.reverse()
@@ -84,7 +89,8 @@ class TillClock:
     async def _servers_time_us(self) -> int:
         if self._backend.own_clock is not None:
             return self._backend.clock_us()
-        operations = calls.extend(_NO_RESERVATION).operations
+        # A till's credential allows this command, and no inventory accepts it.
+        operations = calls.backorder({"time": 1}, location=self._location, at_most=0).operations
         call = _TimeCall(operations, None, lambda accepted, key: accepted.time_us)
         return await self._backend.send(call, None)
 

@@ -7,15 +7,22 @@ Seqs alone would not do, because a copied store reuses them.
 from __future__ import annotations
 
 from enum import Enum, auto
+from functools import partial
 
-from distinv.api import query_builders
+from msgspec.structs import replace
+
+from distinv.api import paging, query_builders
+from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.reading import archived_to, read_command
 from distinv.errors import Unavailable
 from distinv.inventory.protocol.queries import History
+from distinv.model import LedgerEntry
 from distinv.till.context import LOGGER, Context
 from distinv.till.journal import Fork
-from distinv.till.records import Mark, Position
+from distinv.till.records import NOTE_PREFIX, Mark
+
+_SEARCHED_PAGES = 3
 
 
 class _Finding(Enum):
@@ -28,21 +35,66 @@ async def last_mark(backend: Backend) -> Mark:
     return _end_of(await backend.query(query_builders.history(None, 1)))
 
 
-async def follow_history(context: Context) -> None:
+async def follow_history(context: Context, *, checks_journal: bool) -> None:
     """Adopt the servers' history, and reopen the receipts that it may have lost."""
     journal = context.journal
     start = await context.backend.query(query_builders.history((0, 0), 1))
     first = await _first_mark(context.backend, start)
-    inventory = journal.position.inventory
+    position = journal.position
+    now_us = context.clock.stamp().time_us
     fork = None
-    if await _look_for(context.backend, journal.position.last) is _Finding.ABSENT:
-        fork = await _find_fork(
-            context, first, complete_from=start.oldest - bool(start.archived_to)
-        )
-        inventory = inventory + 1 if fork is None else fork.inventory
+    if await _has_changed(context, start):
+        complete_from = start.oldest - 1 if start.archived_to else start.oldest
+        fork = await _find_fork(context, first, complete_from=complete_from)
+        inventory = position.inventory + 1 if fork is None else fork.inventory
+        position = replace(position, inventory=inventory)
         LOGGER.warning("%s: %s", context.name, _explanation(fork))
-    position = Position(inventory, await last_mark(context.backend))
-    await context.on_disk(journal.move_to, position, first, context.clock.stamp().time_us, fork)
+    elif checks_journal and (lacked := await _find_lacked_receipt(context, start.archived_to)):
+        position = replace(position, lacked_receipts_us=time_us_of(lacked.at))
+        LOGGER.warning(
+            "the journal lacks the booked receipt %r, so it is new or an older copy; make sure "
+            "that no other till has this name, and that no receipt number is used again",
+            lacked.reference,
+        )
+    position = replace(position, last=await last_mark(context.backend), cluster=start.cluster)
+    await context.on_disk(journal.move_to, position, first, now_us, fork)
+
+
+async def _has_changed(context: Context, start: History) -> bool:
+    position = context.journal.position
+    finding = await _look_for(context.backend, position.last)
+    if finding is not _Finding.ARCHIVED:
+        return finding is _Finding.ABSENT
+    if not start.cluster:
+        LOGGER.warning(
+            "%s: the store has been archived since its last use by this till; if it was also "
+            "restored in that time, look for the till's last receipts in the archive",
+            context.name,
+        )
+    return start.cluster != position.cluster
+
+
+async def _find_lacked_receipt(context: Context, archived_to: int) -> LedgerEntry | None:
+    """Look for receipts that the till has booked since this copy of its journal was last used.
+
+    Those follow soon after the last mark. For a new journal, they are near the ledger's end.
+    """
+    last_seq = context.journal.position.last.seq
+    prefix = context.reference("")
+    since = max(last_seq, archived_to) + 1
+    listing = partial(
+        query_builders.ledger, location=context.location, since=since, newest_first=not last_seq
+    )
+    pages = paging.pages(context.backend, listing)
+    for _ in range(_SEARCHED_PAGES):
+        for entry in await anext(pages, None) or ():
+            reference = entry.reference or ""
+            if (entry.note or "").startswith(NOTE_PREFIX) and reference.startswith(prefix):
+                number = reference.removeprefix(prefix)
+                known = await context.on_disk(context.journal.find, number)
+                if known is None or known.id > context.journal.inherited_id:
+                    return entry
+    return None
 
 
 async def _first_mark(backend: Backend, start: History) -> Mark:

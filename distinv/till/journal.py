@@ -48,6 +48,8 @@ class Journal:
         self.position = self._decode(position, Position)
         self.last_stamp = self._decode(clock, Stamp)
         """The state of the clock when an earlier process last saved any progress."""
+        self.inherited_id = self.newest_id()
+        """The last receipt that an earlier process recorded."""
 
     # --- receipts -----------------------------------------------------------------------------
 
@@ -64,6 +66,10 @@ class Journal:
 
     def find(self, number: str) -> Entry | None:
         return next(iter(self._select("number = ?", number)), None)
+
+    def returns_of(self, reference: str) -> list[Entry]:
+        candidates = self._select("instr(sale, ?)", _json(reference))
+        return [entry for entry in candidates if entry.sale.original == reference]
 
     def newest_id(self) -> int:
         with self.file.connection() as database:
@@ -82,7 +88,7 @@ class Journal:
     def save(self, entry: Entry, last: Mark, now: Stamp) -> bool:
         """Store an entry's progress. Return False if a person has changed the entry meanwhile."""
         progress = entry.state, entry.inventory, entry.checked_seq, _json(entry.progress)
-        position = Position(entry.inventory, last)
+        position = msgspec.structs.replace(self.position, last=last)
         with self.file.lock:
             with self.file.transaction(synced=False) as database:
                 cursor = database.execute(

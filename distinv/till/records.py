@@ -111,6 +111,8 @@ class Wait(_Record, frozen=True):
 
 
 class Progress(_Record, frozen=True):
+    time_us: int | None = None
+    """The servers' time of the receipt. Once known, it no longer depends on the till's clock."""
     trace: Trace = Trace()
     wait: Wait | None = None
     rejection: Wait | None = None
@@ -167,6 +169,10 @@ class Position(_Record, frozen=True):
     inventory: int = 1
     last: Mark = Mark()
     """No entry's progress in this inventory depends on anything after this mark."""
+    cluster: int = 0
+    """The cluster's id, which every restore changes, or 0 for a store."""
+    lacked_receipts_us: int | None = None
+    """The time of a booked receipt of this till that the journal lacks, if one was found."""
 
 
 def total(parts: Iterable[Mapping[str, int]]) -> Units:

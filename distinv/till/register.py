@@ -103,7 +103,9 @@ class Register:
         self.file = JournalFile(settings.path, owner)
         try:
             self._journal = Journal(self.file)
-            self._clock = TillClock(settings.backend, settings.clock, self._journal.last_stamp)
+            self._clock = TillClock(
+                settings.backend, owner.location, settings.clock, self._journal.last_stamp
+            )
             self._context = Context(
                 settings.backend, owner.name, owner.location, self._journal, self._clock
             )
@@ -190,7 +192,7 @@ class Register:
         return UnbookedReceipt(
             number=entry.number,
             reference=self._context.reference(entry.number),
-            at=datetime_of(self._clock.time_of(entry.stamp)),
+            at=datetime_of(self._clock.time_of(entry)),
             is_return=entry.sale.is_return,
             lines=dict(entry.missing),
             waits_for=wait.waits_for,
@@ -214,6 +216,8 @@ def _with_approval(entry: Entry) -> Progress:
         return replace(progress, doubt="")
     if entry.state is State.WAITING and entry.sale.original is not None:
         return replace(progress, ignores_original=True, rejection=None)
+    if entry.state is State.WAITING and progress.rejection is not None:
+        return replace(progress, rejection=None)
     raise InvalidRequest(
         f"The receipt {entry.number!r} needs no approval. See `unbooked` for what it waits for."
     )

@@ -67,12 +67,16 @@ class Situation:
     def fingerprint(self) -> str:
         """Return a value that changes with anything on which the next steps depend."""
         shelf = self.shelf
-        items = []
-        for sku in sorted(self.entry.missing):
-            if sku in shelf.levels:
-                version = 0 if self.entry.sale.is_return else shelf.levels[sku].version
-                timing = self._is_due(sku), self._is_counted(sku)
-                items.append((sku, version, sku in shelf.discontinued, timing))
+        # The servers may reject a step because of a change that is undone at once.
+        has_steps = bool(self.steps())
+        items: list[object] = []
+        for sku, units in sorted(self.entry.missing.items()):
+            level = shelf.levels.get(sku)
+            if level is None:
+                continue
+            items.append((sku, sku in shelf.discontinued, self._is_due(sku), self._is_counted(sku)))
+            if not self.entry.sale.is_return:
+                items.append((min(units, shelf.free(sku)), level.version if has_steps else None))
         original = {seq: dict(units) for seq, units in (self.original or {}).items()}
         return fingerprint(shelf.is_sellable, items, original, self.entry.progress.trace)
 

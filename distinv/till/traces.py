@@ -28,6 +28,7 @@ from distinv.till.records import (
     Units,
     total,
 )
+from distinv.till.shelf import Shelf
 
 
 @frozen
@@ -140,7 +141,7 @@ async def may_be_archived(context: Context, entry: Entry, reading: Reading) -> b
     if archived_to <= entry.checked_seq:
         return False
     unknown = Counter(entry.sale.lines) - reading.trace.booked - reading.trace.claimed
-    if not await is_archived(context.backend, context.clock.time_of(entry.stamp) - GRACE_US):
+    if not await is_archived(context.backend, context.clock.time_of(entry) - GRACE_US):
         return False
     for sku in unknown:
         with suppress(NotFound):
@@ -150,8 +151,10 @@ async def may_be_archived(context: Context, entry: Entry, reading: Reading) -> b
     return False
 
 
-async def read_original(context: Context, reference: str) -> dict[int, Units]:
-    """Return the units of a sale by seq. Those that can no longer be reversed have the seq 0."""
+async def read_original(context: Context, returned: Entry) -> dict[int, Units]:
+    """Return the units of a return's sale by seq. Those that cannot be reversed have the seq 0."""
+    reference = returned.sale.original
+    assert reference is not None
     ledger = await read_entries(context.backend, reference)
     sold: dict[int, Units] = {}
     for entry in ledger.entries:
@@ -162,4 +165,34 @@ async def read_original(context: Context, reference: str) -> dict[int, Units]:
         own = await context.on_disk(context.journal.find, reference.removeprefix(prefix))
         if own is not None and not own.sale.is_return:
             sold[0] = _out_of_sight(context, own, ledger.archived_to).booked
+    if sold.get(0):  # The servers cannot limit the returns of these units.
+        for other in await context.on_disk(context.journal.returns_of, reference):
+            for movement in other.progress.trace.up_to(other.checked_seq).movements:
+                if other.id != returned.id and movement.reverses not in sold:
+                    sold[0] -= Counter(movement.units)
     return sold
+
+
+class ClaimWatch:
+    """Finds the claims that others have changed, with at most one listing for each item."""
+
+    def __init__(self, context: Context, unchanged_to: int) -> None:
+        self._context = context
+        self._unchanged_to = unchanged_to
+        self._versions: dict[str, dict[int, int]] = {}
+
+    async def has_changed(self, entry: Entry, shelf: Shelf) -> bool:
+        known_to = max(self._unchanged_to, entry.checked_seq)
+        for claim in entry.progress.trace.claims:
+            levels = [shelf.levels[sku] for sku in claim.open if sku in shelf.levels]
+            changed = [level.sku for level in levels if level.version > known_to]
+            if changed and (await self._waiting(changed[0])).get(claim.id) != claim.seq:
+                return True
+        return False
+
+    async def _waiting(self, sku: str) -> dict[int, int]:
+        if sku not in self._versions:
+            listing = partial(query_builders.list_reservations, "waiting", sku=sku)
+            rows = paging.rows(self._context.backend, listing)
+            self._versions[sku] = {each.id: each.version async for each in rows}
+        return self._versions[sku]

@@ -61,6 +61,18 @@ docs/extend/protocol.md
     core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
     core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
 
+distinv/till/booking.py
+ 1. Booked and claimed units never exceed a receipt's lines.
+    till/test_till_booking.py::test_command_with_an_unknown_outcome_takes_effect_once
+ 2. Units are added only to a complete trace.
+    till/test_till_booking.py::test_receipt_is_not_booked_again_after_its_key_has_expired
+    till/test_till_past.py::test_older_journal_does_not_book_an_archived_receipt_again
+    till/test_till_past.py::test_new_inventory_gets_only_new_and_approved_receipts
+ 3. A movement has the time of its receipt, and waits until the servers honor that time.
+    till/test_till_booking.py::test_sale_before_a_count_is_not_subtracted_again
+ 4. A rejected command is not sent again until its situation has changed.
+    till/test_till_booking.py::test_waiting_receipts_add_nothing_to_the_log
+
 distinv/api/checkout/settlement.py
  1. A command takes effect only if the order is as it was read.
     inventory/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import shutil
 
+from msgspec.structs import replace
+
 from distinv import InventoryStore, OutcomeUnknown, Unavailable, calls
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.errors import Refused
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.queries import History
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import datetime_of
 from distinv.sync import Till
@@ -40,7 +43,10 @@ class Connection(Backend):
 
     async def query(self, prepared):
         self._begin(is_command=False)
-        return await backend_of(self.shop.store).query(prepared)
+        result = await backend_of(self.shop.store).query(prepared)
+        return (
+            replace(result, cluster=self.shop.cluster_id) if isinstance(result, History) else result
+        )
 
     async def send(self, call, timeout):
         fault = self._begin(is_command=True)
@@ -112,6 +118,7 @@ class Shop:
         self.delayed = []
         self.desks = []
         self.files = 0
+        self.cluster_id = 0
         self.store = InventoryStore(clock=lambda: self.now_us)
 
     def close(self):

@@ -116,6 +116,9 @@ class History:
             reference = desk.sell(next(self.numbers), lines)
             self.move(reference, "sold", lines)
             self.returnable[reference] = Counter(lines)
+            if self.chance.random() < 0.2:
+                self.shop.wait(1)
+                self.count()
             if self.chance.random() < 0.7:
                 self.sync(desk)
 

@@ -1,0 +1,100 @@
+"""Both `Till` classes with their background work, and with the clients of a cluster."""
+
+from __future__ import annotations
+
+import time
+from threading import Event
+
+import pytest
+from support.polling import eventually, eventually_blocking
+from support.till_shop import Connection, Remote
+
+from distinv import Till, new_key, sync
+from distinv.credentials import make_claims
+from distinv.testing import MemoryCluster
+from distinv.wire.keyring import make_credential
+
+
+def test_blocking_till_books_in_the_background(tmp_path):
+    with MemoryCluster(1).blocking_client() as inventory:
+        inventory.put_item("MUG")
+        inventory.receive({"MUG": 5})
+        with sync.Till(inventory, "till-7", journal=tmp_path / "till.db") as till:
+            till.sell(1, {"MUG": 2})
+            eventually_blocking(lambda: inventory.available("MUG") == 3)
+
+
+def test_blocking_till_sells_and_closes_while_a_request_hangs(shop, monkeypatch):
+    monkeypatch.setattr("distinv.sync.till.CLOSE_S", 0)
+    shop.stock(MUG=5)
+    is_hanging = Event()
+    may_continue = Event()
+
+    def hang(is_command):
+        is_hanging.set()
+        may_continue.wait()
+
+    connection = Connection(shop)
+    connection.fault = hang
+    with sync.Till(Remote(connection), "till-7", journal=shop.folder / "till.db") as till:
+        is_hanging.wait()
+        till.sell(1, {"MUG": 2})
+        assert till.unbooked()[0].waits_for == "servers"
+    may_continue.set()
+    till._worker.thread.join()
+    assert shop.on_hand() == 5
+
+
+@pytest.mark.anyio
+async def test_async_till_opens_and_sells_during_an_outage_and_catches_up(tmp_path):
+    async with MemoryCluster(1) as cluster, cluster.client() as office:
+        await office.put_item("MUG")
+        await office.receive({"MUG": 5})
+        server = await cluster.leader()
+        await cluster.crash(server)
+        async with (
+            cluster.client(timeout=0.3) as inventory,
+            Till(inventory, "till-7", journal=tmp_path / "till.db") as till,
+        ):
+            sale = await till.sell(1, {"MUG": 2})
+            assert not await till.sync()
+            await cluster.start(server)
+            await eventually(lambda: office.ledger(reference=sale))
+
+
+@pytest.mark.anyio
+async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, caplog):
+    def slow_clock():
+        return time.time_ns() // 1_000 - 3_600_000_000
+
+    key = new_key()
+    credential = make_credential(key, make_claims("till-7", "till", locations=["york"]))
+    options = {"journal": tmp_path / "till.db", "location": "york", "background": False}
+    async with (
+        MemoryCluster(1, key=key) as cluster,
+        cluster.client("office") as office,
+        cluster.client("till-7", key=credential) as inventory,
+        Till(inventory, "till-7", clock=slow_clock, **options) as till,
+    ):
+        await office.put_location("york", sellable=True)
+        await office.put_item("MUG")
+        await office.receive({"MUG": 5})
+        await office.purchase({"MUG": 5}, reference="order-1")
+        sale = await till.sell(1, {"MUG": 2})
+        await till.take_back(2, {"MUG": 3}, sale="order-1")
+        await till.take_back(3, {"MUG": 1})
+        await till.sync()
+        assert (await office.level("MUG", "york")).on_hand == 1
+        (entry,) = await office.ledger(reference=sale)
+        assert (entry.at - entry.occurred_at).total_seconds() < 1_800
+        (waiting,) = await till.unbooked()
+        assert (waiting.number, waiting.waits_for) == ("3", "person")
+        assert "'receive'" in waiting.reason
+        await till.dismiss(3)
+
+        await office.revoke_credentials("till-7")
+        await till.sell(4, {"MUG": 1})
+        assert not await till.sync()
+        (waiting,) = await till.unbooked()
+        assert "revoked" in waiting.reason
+        assert waiting.reason in caplog.text
