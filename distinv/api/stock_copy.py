@@ -74,6 +74,8 @@ class StockCopy:
         that are low on stock, because the history records the reorder point when stock becomes low.
         """
         self.till_claims = OpenClaims()
+        self.has_all_claims = False
+        """Whether `till_claims` includes the claims that are older than this copy."""
         self._levels: dict[str, dict[str, bytes]] = {}
         """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
         self._buffer = bytearray()

@@ -28,7 +28,7 @@ from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer
-from distinv.client.stock_lists import read_lists
+from distinv.client.stock_lists import read_claims, read_lists
 from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
@@ -203,6 +203,7 @@ class LiveStock(LiveReads):
         self._changed: anyio.Event | None = None
         self._stack = AsyncExitStack()
         self._ended = False
+        self._needs_claims = False
         self._progress = 0
         """The most pages that any attempt at the first load has read.
 
@@ -308,11 +309,14 @@ class LiveStock(LiveReads):
             while self._error is None and (self._copy is None or self._copy.position < position):
                 if self._ended:
                     raise ConfigError("the client of this LiveStock is closed or has failed")
-                self._changed = self._changed or anyio.Event()
                 progress = self._progress
-                await self._changed.wait()
+                await self._next_change()
                 if is_default and self._progress > progress:
                     waiting.deadline = anyio.current_time() + seconds
+
+    async def _next_change(self) -> None:
+        self._changed = self._changed or anyio.Event()
+        await self._changed.wait()
 
     def _wake(self) -> None:
         if self._changed is not None:
@@ -325,7 +329,9 @@ class LiveStock(LiveReads):
             try:
                 copy, watch = await self._load()
                 self._copy, self._error = copy, None
-                await self._keep_up(copy, watch)
+                while True:
+                    await self._keep_up(copy, watch)
+                    await self._add_claims(copy, watch)
             except (ConfigError, PluginError):
                 self._ended = True
                 return
@@ -356,7 +362,7 @@ class LiveStock(LiveReads):
         for location in await self._client.list_locations():
             copy.locations[location.name] = location
         async with FollowerPages(self._backend, start, count_page) as pages:
-            await read_lists(pages, copy)
+            await read_lists(pages, copy, with_claims=self._needs_claims)
         # Start a little earlier, so that there are recent changes to display immediately.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
@@ -369,12 +375,29 @@ class LiveStock(LiveReads):
                 count_page()
         return copy, watch
 
+    def _lacks_claims(self) -> bool:
+        return self._needs_claims and self._copy is not None and not self._copy.has_all_claims
+
+    async def _add_claims(self, copy: StockCopy, watch: Watch) -> None:
+        """Complete a copy whose load began before the claims were needed."""
+        self._current = False
+        start = await self._backend.next_history(Watch())
+        async with FollowerPages(self._backend, start, lambda: None) as pages:
+            await read_claims(pages, copy)
+        end = (await self._backend.next_history(Watch())).end
+        while copy.position < end:
+            await self._advance(copy, watch)
+        copy.has_all_claims = True
+
     async def _keep_up(self, copy: StockCopy, watch: Watch) -> None:
+        """Apply the history. Return only if the claims have to be added."""
         self._current = self._has_leader()
         while True:
             with anyio.move_on_after(STALE_AFTER_S) as silence:
                 while True:
                     self._wake()
+                    if self._lacks_claims():
+                        return
                     if await self._advance(copy, watch) and self._has_leader():
                         self._current = True
                         silence.deadline = anyio.current_time() + STALE_AFTER_S
@@ -400,6 +423,20 @@ class LiveStock(LiveReads):
                 self.leader_changes.appendleft((datetime.now(UTC), leader.name))
             self._leader = leader.node
         return leader is not None
+
+
+def include_claims(stock: LiveStock) -> None:
+    """Make a `LiveStock` load the claims of tills, even if it has already loaded the stock.
+
+    Only the live page needs the claims, and finding them means listing all open orders.
+    """
+    stock._needs_claims = True
+
+
+async def wait_for_claims(stock: LiveStock) -> None:
+    """Wait until a loaded copy has the claims, or has failed. The caller must limit the time."""
+    while stock._lacks_claims() and stock._error is None and not stock._ended:
+        await stock._next_change()
 
 
 async def follow(stock: LiveStock) -> None:

@@ -5,6 +5,7 @@ Levels and reorder points stay in their wire format, because there can be a mill
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -23,8 +24,8 @@ _SUMMED_ROWS = 250
 """Size of a page for which an older server adds up the levels of every item."""
 
 
-async def read_lists(pages: FollowerPages, copy: StockCopy) -> None:
-    """Add all items, levels, reorder points and claims of tills to a copy."""
+async def read_lists(pages: FollowerPages, copy: StockCopy, *, with_claims: bool) -> None:
+    """Add all items, levels and reorder points to a copy, and optionally the claims of tills."""
     # A state that no level has is not listed. Claims that enter it later are in the history.
     states: set[ReservationState] = set()
 
@@ -36,10 +37,23 @@ async def read_lists(pages: FollowerPages, copy: StockCopy) -> None:
             states.add("committed")
 
     await pages.read(partial(query_builders.list_items, "", limit=paging.PAGE_ROWS), copy.add_items)
-    await pages.read(_levels_after, add_levels)
-    for state in sorted(states):
-        await pages.read(partial(_reservations_after, state), copy.till_claims.update)
+    if with_claims:
+        await pages.read(_levels_after, add_levels)
+        await read_claims(pages, copy, sorted(states))
+        copy.has_all_claims = True
+    else:
+        await pages.read(_levels_after, copy.add_levels)
     await _read_reorder_points(pages, copy)
+
+
+async def read_claims(
+    pages: FollowerPages,
+    copy: StockCopy,
+    states: Iterable[ReservationState] = ("committed", "waiting"),
+) -> None:
+    """Add the claims of tills to a copy. This lists every reservation in the given states."""
+    for state in states:
+        await pages.read(partial(_reservations_after, state), copy.till_claims.update)
 
 
 async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:

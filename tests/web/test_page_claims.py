@@ -8,7 +8,9 @@ from test_page import MUG, cells
 from test_page_lists import download, keys, link
 
 from distinv import LiveStock, calls
+from distinv.api import query_builders
 from distinv.testing import jumping_clock
+from distinv.web.app import make_app
 from distinv.web.page import listing
 
 pytestmark = pytest.mark.anyio
@@ -97,12 +99,28 @@ async def test_claim_shrinks_and_disappears_as_the_till_books_it(shop, claim):
     assert b"the sale has been booked" in (await shop.post(CLAIM, action="cancel")).body
 
 
-async def test_new_copy_of_the_stock_loads_old_claims(shop, claim):
+async def test_plain_live_stock_lists_no_reservations(shop, claim, monkeypatch):
+    monkeypatch.delattr(query_builders, "list_reservations")
+    async with LiveStock(shop.client) as stock:
+        await stock.wait()
+        assert stock.available("MUG") == 3
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+async def test_first_page_of_a_new_app_shows_old_claims(shop, claim, is_loaded):
     for _ in range(40):
         await shop.client.receive({"FLOUR": 1})
     async with LiveStock(shop.client) as stock:
-        await stock.wait()
-        assert stock.copy.till_claims.units("MUG").total == 2
+        if is_loaded:
+            await stock.wait()
+        app = make_app(shop.client, hosts=["localhost"], direct=True, stock=stock)
+        async with app.router.lifespan_context(app):
+            second = test_page.Shop(shop.cluster, shop.client, stock, app)
+            assert keys(await second.text("/ui/claims")) == ["1 MUG"]
+            assert stock.copy.till_claims.units("MUG").total == 2
+            assert stock.is_current
+            await shop.client.fulfill(claim)
+            assert keys(await second.text("/ui/claims")) == []
 
 
 async def test_rejection_does_not_call_a_claim_an_order(shop):

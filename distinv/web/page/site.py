@@ -20,7 +20,7 @@ from starlette.routing import Route
 
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
-from distinv.client.live import LiveStock
+from distinv.client.live import LiveStock, include_claims, wait_for_claims
 from distinv.credentials import CREDENTIAL_PREFIX, Claims
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.web.access import Access
@@ -104,6 +104,9 @@ class Site:
     _counting_lock: anyio.Lock = field(factory=anyio.Lock)
     _has_waited: bool = False
     """Whether a request has already waited for the first load."""
+
+    def __attrs_post_init__(self) -> None:
+        include_claims(self._stock)
 
     @_routes.default
     def _collect_routes(self) -> list[PageRoute]:
@@ -197,7 +200,7 @@ class Site:
     async def _wait_for_stock(self) -> None:
         """Wait for the first load, but only once while no server can be reached."""
         stock = self._stock
-        if stock.is_loaded:
+        if stock.is_loaded and self._has_waited:
             return
         # A view that needs the stock reports the error.
         with suppress(DistinvError), anyio.move_on_after(_LOADING_S):
@@ -205,6 +208,8 @@ class Site:
                 await stock.wait(timeout=_LOADING_S)  # Loading can outlast the client's timeout.
             elif not self._has_waited:
                 await stock.wait()
+            if any(server.reachable for server in stock.servers):
+                await wait_for_claims(stock)
         self._has_waited = True
 
     async def _confirm(self, client: InventoryClient) -> Claims | None:
