@@ -34,6 +34,7 @@ import stage  # noqa: E402
 import stocktake  # noqa: E402
 import till  # noqa: E402
 import two_clusters  # noqa: E402
+import worst_day  # noqa: E402
 
 pytestmark = pytest.mark.sampled
 
@@ -53,14 +54,14 @@ def environment() -> dict[str, str]:
     return dict(os.environ, PYTHONPATH=path)
 
 
-def run(script: str, *arguments: object) -> tuple[int, dict[str, Any]]:
+def run(script: str, *arguments: object, timeout: float = MAX_WAIT_S) -> tuple[int, dict[str, Any]]:
     """Run a script in a subprocess and return its exit status and JSON report."""
     done = subprocess.run(
         command(script, *arguments, "--json"),
         stdout=subprocess.PIPE,
         text=True,
         env=environment(),
-        timeout=MAX_WAIT_S,
+        timeout=timeout,
     )
     return done.returncode, json.loads(done.stdout.splitlines()[-1])
 
@@ -212,12 +213,40 @@ def test_two_clusters_with_the_same_name_either_warn_or_merge(run_example: RunEx
     assert roles == ["follower"] * 4 + ["leader", "learner"]
 
 
+@pytest.mark.slow
+def test_worst_day_ends_with_books_that_equal_the_shelf() -> None:
+    status, report = run("worst_day.py", timeout=worst_day.CATCH_UP_S)
+    assert (status, report["problems"]) == (0, [])
+    counts = [report[name] for name in ("till_sales", "returns", "web_orders", "turned_away")]
+    invoices, _ = worst_day.read_invoices(None)
+    assert sum(counts) == len(invoices)
+    assert all(counts)
+
+
+@pytest.mark.slow
+def test_worst_day_fails_if_a_till_loses_its_journal_too(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    restore = worst_day.restore
+
+    async def restore_without_journal(servers: ServerProcesses, backup: Path) -> None:
+        for file in servers.directory.glob("till-2.db*"):
+            file.unlink()
+        await restore(servers, backup)
+
+    monkeypatch.setattr(worst_day, "restore", restore_without_journal)
+    monkeypatch.setattr(sys, "argv", ["worst_day.py"])
+    assert worst_day.main() == 1
+    assert "The books differ from the shelf" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("script", "arguments", "message"),
     [
         (online_retail, ["nowhere.csv"], "cannot read nowhere.csv"),
         (online_retail, [__file__], "not in the format of the Online Retail data set"),
         (online_retail, [__file__, "--sample", "5"], "already exists; choose another name"),
+        (worst_day, ["--retail", "nowhere.csv"], "cannot read nowhere.csv"),
         (flash_sale, ["--election", "coin"], "choose one of: bully"),
         (flash_sale, ["--units", "0"], "must be at least 1"),
         (lost_majority, ["--servers", "4"], "must be an odd number, at least 3"),
