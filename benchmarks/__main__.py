@@ -24,6 +24,7 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
     python -m benchmarks upgrade --orders 30000
     python -m benchmarks import --lines 500000
     python -m benchmarks import-cpu --baseline ../old
+    python -m benchmarks till
     python -m benchmarks watch
     python -m benchmarks web overhead catalog
     python -m benchmarks partitions

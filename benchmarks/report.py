@@ -31,6 +31,7 @@ TITLES = {
     "replace": "Replacing servers",
     "books": "Stock reports",
     "import-cpu": "CPU time of imports",
+    "till": "Tills",
     "servers": "Cluster size",
     "lines": "Order size",
     "skus": "Inventory size",

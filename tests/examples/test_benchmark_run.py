@@ -22,6 +22,8 @@ from benchmarks import (
     rolling,
     sizing,
     switching,
+    till,
+    till_requests,
     transports,
     web,
 )
@@ -239,3 +241,21 @@ def test_all_event_streams_get_every_sale(
     monkeypatch.setattr(web, "STREAMS", streams)
     found = run("web", "--quick", "--seconds", "0.1", "--servers", "1")
     assert f"% of a core, {streams:,} streams: distinv web" in found["web"]
+
+
+@pytest.mark.slow
+def test_till_benchmark_reports_every_figure(
+    run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """The benchmark itself fails if a receipt is lost or doubled."""
+    monkeypatch.setattr(till, "RECEIPTS", 10)
+    monkeypatch.setattr(till_requests, "OUTAGES_S", {"an hour": 3_600})
+    found = run("till", "--servers", "1")
+    data = found["till"]
+    assert len(data["sell"]) == 6
+    assert len(data["requests"]) == 3
+    assert min(data["requests"].values()) >= 1
+    assert data["waiting_entries"].keys() == {"running", "restarted"}
+    assert [row["receipts"] for row in data["catch_up"]] == [10, 100]
+    till.show(found)
+    assert "blocking, catching up" in capfd.readouterr().out
