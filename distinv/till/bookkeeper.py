@@ -122,6 +122,8 @@ class Bookkeeper:
 
     async def _is_unchanged(self, entry: Entry) -> bool:
         """Return whether no person has decided about a receipt since it was read."""
+        if not self._journal.has_decisions:
+            return True
         current = await self._context.on_disk(self._journal.find, entry.number)
         return current is not None and current.revision == entry.revision
 

@@ -50,6 +50,8 @@ class Journal:
         """The state of the clock when an earlier process last saved any progress."""
         self.inherited_id = self.newest_id()
         """The last receipt that an earlier process recorded."""
+        self.has_decisions = False
+        """Whether a person has decided about any receipt in this process."""
 
     # --- receipts -----------------------------------------------------------------------------
 
@@ -104,6 +106,7 @@ class Journal:
 
     def decide(self, number: str, change: Callable[[Entry], Progress]) -> None:
         """Record a person's decision durably."""
+        self.has_decisions = True
         with self.file.connection(synced=True) as database:
             entry = self.find(number)
             if entry is None:
