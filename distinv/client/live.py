@@ -27,7 +27,7 @@ from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
-from distinv.client.status import UNREACHABLE, KnownServer
+from distinv.client.status import UNREACHABLE, KnownServer, names_and_addresses
 from distinv.client.stock_lists import read_claims, read_lists
 from distinv.config import SECOND
 from distinv.errors import (
@@ -267,6 +267,14 @@ class LiveStock(LiveReads):
                 for each in servers
             ]
         )
+
+    @property
+    def namesakes(self) -> str:
+        """The servers of other clusters of this name that can sell the same goods, for the page.
+
+        :meta private:
+        """
+        return names_and_addresses(self._backend.opened().session.router.table.namesakes)
 
     async def wait(self, seq: int = 0, *, timeout: float | timedelta = DEFAULT_TIMEOUT) -> None:
         """Wait until the copy is loaded and reflects a given command.

@@ -5,7 +5,7 @@ Released pickles name this module, so it cannot move.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import NamedTuple
 
@@ -209,6 +209,8 @@ class ClusterStatus:
     """A message for each plugin that has been selected with `InventoryClient.switch`."""
     store_problems: tuple[str, ...] = ()
     """One message for each store that is damaged, or that differs from another server's."""
+    namesakes: tuple[str, ...] = field(default=(), kw_only=True)
+    """A message if other clusters of this name have a leader and data."""
 
 
 def cluster_status(
@@ -251,6 +253,7 @@ def cluster_status(
         low_disk=low_disk(replies),
         store_problems=store_problems(replies),
         forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
+        namesakes=describe_other_clusters(replies),
         filling_limits=tuple(map(describe_use, filling_limits(replies))),
         chosen_plugins=chosen_plugins(replies),
         unchecked=tuple(sorted([describe_unchecked(info) for info in silent if is_running(info)])),
@@ -402,12 +405,29 @@ def _describe_user(user: KeyUser) -> str:
     return f"{who} ({hours // 24} days ago)"
 
 
+def names_and_addresses(servers: Iterable[ServerInfo]) -> str:
+    return ", ".join(
+        each.name if each.address is None else f"{each.name} at {format_address(each.address)}"
+        for each in servers
+    )
+
+
+def describe_other_clusters(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Return a message if the servers see serving clusters of their own name."""
+    servers = {server.node: server for reply in replies for server in reply.namesakes}
+    if not servers:
+        return ()
+    message = (
+        f"another cluster is also named {replies[0].cluster_name!r}, and can sell the same goods: "
+        f'{names_and_addresses(servers.values())}. See "Duplicate cluster names" in '
+        "docs/run/operations.md"
+    )
+    return (message,)
+
+
 def _describe_forks(reply: StatusReply) -> str:
     """Return the message for a server that has met servers with a diverged copy of its history."""
-    others = ", ".join(
-        fork.name if fork.address is None else f"{fork.name} at {format_address(fork.address)}"
-        for fork in reply.forks
-    )
+    others = names_and_addresses(reply.forks)
     return (
         f"another cluster is also named {reply.cluster_name!r}: {reply.name} and {others} have "
         "the same cluster id but different histories. One of the clusters uses a copy of the "

@@ -216,6 +216,17 @@ class Traffic:
     def bound(self) -> bool:
         return self.stream.session != 0 or self.history.has_data
 
+    @property
+    def is_newcomer(self) -> bool:
+        if self.router.nearest is None:
+            return not self.bound
+        # On a shared log, a mere beacon gives the client a history.
+        return not (self.stream.session or self.has_results)
+
+    def warn(self, notice: Notice) -> None:
+        if len(self.notices) < NOTICES_MAX:
+            self.notices.append(notice)
+
     def forget_cluster(self) -> None:
         self.history.forget()
         if self.stream.session:
@@ -349,8 +360,7 @@ class Traffic:
                 case Notice() if not self.dialer.is_stray(event.address):
                     event = evolve(event, address=host_and_port(event.address))
                     self.reports.on_notice(event, now)
-                    if len(self.notices) < NOTICES_MAX:
-                        self.notices.append(event)
+                    self.warn(event)
 
     # --- Incoming messages --------------------------------------------------------------------
 

@@ -32,6 +32,7 @@ from distinv.entry import ClusterId, NodeId, Voter, VoterSet
 from distinv.storage.api import BootstrapRecord
 from distinv.transport.api import Address
 from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply
+from distinv.wire.passing_over import PassingOver
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 _ATTEMPTS_WITHOUT_BACKOFF = 3
@@ -152,6 +153,7 @@ class Bootstrap:
         self.joins = 0 if record.accepted is not None else joins
         """The only cluster that this server may join, or 0 if it may join or found any."""
         self._existing = self.joins
+        self._passing_over = PassingOver(timing)
         self._last_contact_at = now
         """Time of the last contact with other servers. A contact is a response to a proposal, or a
         beacon from the cluster that this server wants to join.
@@ -222,9 +224,9 @@ class Bootstrap:
         """Handle a beacon from an existing cluster that has our cluster name.
 
         The server joins the first cluster that it discovers. It switches to another cluster only if
-        the first has long been silent and the other has a leader. The server never switches away
-        from the cluster given as `joins`, which may be the cluster that it belonged to before a
-        reset.
+        the first has long been silent and the other has a leader, or by the rule of `PassingOver`.
+        The server never switches away from the cluster given as `joins`, which may be the cluster
+        that it belonged to before a reset.
         """
         if self.accepted is not None:
             if self.accepted.cluster_id == beacon.cluster_id:
@@ -234,12 +236,16 @@ class Bootstrap:
             return []
         if beacon.cluster_id == self._existing:
             self._last_contact_at = now
+            self._passing_over.on_own_beacon(beacon, now)
             return []
-        if self._existing and not self._may_switch_to(beacon, now):
+        found = LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")
+        if self._existing and not self.joins and self._passing_over.prefers(beacon):
+            found = LogMessage("warning", self._passing_over.warning(self._existing, beacon))
+        elif self._existing and not self._may_switch_to(beacon, now):
             return []
         self._existing = beacon.cluster_id
         self._last_contact_at = now
-        found = LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")
+        self._passing_over.reset()
         if self._draft is not None:
             return [*self._abandon(now), found]
         return [found]

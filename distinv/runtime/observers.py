@@ -111,6 +111,8 @@ class Tick:
     """The reason why it is not yet safe to stop another server, if this server knows of one."""
     has_backlog: bool = False
     """Whether the server has not caught up since it started, or has seconds of work to apply."""
+    namesakes: tuple[ServerInfo, ...] = ()
+    """Servers of other clusters of this name that have a leader and data."""
 
 
 @frozen

@@ -171,6 +171,8 @@ class ServerMetrics(Collector):
             return problem
         if tick is None:
             return "the server is starting"
+        if tick.namesakes:
+            return "another cluster of this name has a leader and data; run `distinv doctor`"
         if tick.withdrawn:
             return "the server is repairing its store"
         if not tick.has_leader:
@@ -256,6 +258,7 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ),
         ("store_damaged", "1 if the store is damaged or disputed.", bool(tick.store_problem)),
         ("store_repairs", "Damaged stores replaced since the server started.", tick.repairs),
+        ("namesake", "1 if another cluster of this name is serving.", bool(tick.namesakes)),
         ("clients", "Connected clients.", tick.clients),
     ):
         yield GaugeMetricFamily(f"distinv_{name}", description, value)

@@ -75,8 +75,8 @@ class Notice:
     """A warning for the operator, repeated at most once per `Timing.notice_us`."""
 
     kind: str
-    """Type of warning: "wrong_key", "version_mismatch", "foreign_cluster", "same_id" or
-    "small_mtu".
+    """Type of warning: "wrong_key", "version_mismatch", "foreign_cluster", "passed_over",
+    "same_id" or "small_mtu".
     """
     address: Address
     detail: str

@@ -87,6 +87,8 @@ class Beacon(_Message, frozen=True, tag=2):
     """
     pending_limits: Annotated[tuple[Limit, ...], _MANY] | None = None
     """The sender's `LimitOptions.pending`. Since protocol 4."""
+    has_data: bool = False
+    """Whether the sender's state contains client data. Since protocol 7."""
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
@@ -645,6 +647,8 @@ class Servers(_Message, frozen=True, tag=58):
     leader: Number
     ballot: Ballot
     servers: Annotated[tuple[ServerInfo, ...], _MANY]
+    namesakes: Annotated[tuple[ServerInfo, ...], _MANY] = ()
+    """Servers of other clusters of this name that have a leader and data. Since protocol 7."""
 
 
 class Ping(_Message, frozen=True, tag=59):
@@ -795,6 +799,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """
     cuts: Annotated[tuple[tuple[Number, Number], ...], _MANY] = ()
     """The pairs of running voters that cannot reach each other. Only the leader reports them."""
+    namesakes: Annotated[tuple[ServerInfo, ...], _MANY] = ()
+    """See `Servers.namesakes`."""
 
 
 class EndSession(_Message, frozen=True, tag=63):

@@ -26,6 +26,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has a leader, but commits have stalled. Run distinv doctor."
+      - alert: DistinvNamesake
+        expr: distinv_namesake == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees another cluster of the same name, which can sell the same goods. Run distinv doctor."
       - alert: DistinvStoreDamaged
         expr: distinv_store_damaged == 1
         for: 1m

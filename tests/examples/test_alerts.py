@@ -27,6 +27,7 @@ CASES = {
     "healthy": ({}, []),
     "server hangs": ({"distinv_healthy": 0, "distinv_ready": 0}, ["Hangs", "NotReady"]),
     "commits stall": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
+    "a namesake serves": ({"distinv_namesake": 1}, ["Namesake"]),
     "a commit is slow": ({"distinv_commit_stall_seconds": 2}, []),
     "no leader": ({"distinv_has_leader": 0, "distinv_commit_stall_seconds": 60}, ["NoLeader"]),
     "large disk is nearly full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),

@@ -61,6 +61,14 @@ docs/extend/protocol.md
     core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
     core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
 
+distinv/wire/passing_over.py
+ 1. A newcomer passes over only a cluster that it has seen without a leader for a while.
+    server/test_namesakes.py::test_election_sends_no_newcomer_to_a_namesake
+ 2. It does so only for a namesake with a leader and data.
+    server/test_namesakes.py::test_newcomers_do_not_turn_to_a_namesake_without_data
+ 3. Whoever has used a cluster stays with it.
+    server/test_namesakes.py::test_whoever_has_used_a_cluster_stays_with_it
+
 distinv/till/booking.py
  1. Booked and claimed units never exceed a receipt's lines.
     till/test_till_booking.py::test_command_with_an_unknown_outcome_takes_effect_once

@@ -29,6 +29,9 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 ]
 
 UNRELEASED: set[str] = {
+    "messages.Beacon.has_data",
+    "messages.Servers.namesakes",
+    "messages.StatusReply.namesakes",
     "outcomes.ReservationRow.memo",
     "queries.Numbers",
     "queries.ReversalsQuery",

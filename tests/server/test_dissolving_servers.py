@@ -223,7 +223,9 @@ def test_late_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
 
 
 @pytest.mark.parametrize("case", ["leaderless", "other name", "has_client_data", "not leading"])
-def test_no_cluster_probe_when_dissolving_is_impossible(network: VirtualNetwork, case: str) -> None:
+def test_only_the_alarm_probes_when_dissolving_is_impossible(
+    network: VirtualNetwork, case: str
+) -> None:
     server = lone(
         network,
         1,
@@ -234,8 +236,12 @@ def test_no_cluster_probe_when_dissolving_is_impossible(network: VirtualNetwork,
     other = Outsider(77)
     leader, name = 0 if case == "leaderless" else 9, "barn" if case == "other name" else "shop"
     for _ in range(30):
-        assert probes(other.say(server, other.beacon(leader, name))) == []
+        for probe in probes(other.say(server, other.beacon(leader, name))):
+            assert case in ("has_client_data", "not leading")
+            assert probe.nonce == server.engine.peers.announcer.namesakes.candidates[77].nonce
+            other.say(server, ClusterProbeReply(probe.nonce, 77, "s99", True))
         network.run(SECOND_US)
+    assert not has_dissolved(server)
 
 
 def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:

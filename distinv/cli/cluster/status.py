@@ -44,7 +44,7 @@ def add_to(commands: Commands) -> None:
         "--check",
         action="store_true",
         help="health check: print one line, and exit with 0 only if the cluster can commit and "
-        "read, and no store is damaged",
+        "read, no store is damaged, and no other cluster of its name is serving",
     )
     parser.add_argument(
         "--digest",
@@ -76,12 +76,13 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
-    """Check that the cluster can read and commit, and that its stores are intact.
+    """Check that the cluster can read and commit, and has intact stores and no namesake.
 
     Return the current seq, and whether the leader supports the commit test.
     """
     page = await client.list_items(limit=1, timeout=timeout)
-    if problems := (await client.cluster(digest=False, timeout=timeout)).store_problems:
+    status = await client.cluster(digest=False, timeout=timeout)
+    if problems := (*status.namesakes, *status.store_problems):
         raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
     return page.as_of, await client.check_commits(timeout=timeout)
 
@@ -122,7 +123,7 @@ def _remarks(found: ClusterStatus) -> list[str]:
         *found.store_problems,
         *found.low_disk,
         *found.filling_limits,
-        *found.forks,
+        *(found.forks or found.namesakes),
         *found.chosen_plugins,
         *found.mixed_plugins,
         *found.missing_plugins,

@@ -34,7 +34,7 @@ def check_shared_log(
     found += map(note, status.unchecked)
     found += [bad(f"{line}: stop the servers that use the copied log") for line in status.forks]
     if status.cluster_id:
-        found += check_duplicate_clusters(cluster, status.cluster_id, seen)
+        found += check_duplicate_clusters(cluster, status.cluster_id, seen, replies)
     found += map(note, status.log_warnings)
     found += check_relay_clocks(relays)
     return found
@@ -114,7 +114,7 @@ def check_built_in_log(
     ]
     found += _joining(blank, best.cluster_id)
     found += check_clocks(members)
-    found += check_duplicate_clusters(cluster, best.cluster_id, seen)
+    found += check_duplicate_clusters(cluster, best.cluster_id, seen, members)
     return found
 
 

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from distinv._util.hosts import format_address
 from distinv.cli.doctor.beacon_listener import Observations
 from distinv.cli.doctor.findings import Finding, bad, listed, name_and_address
+from distinv.client.status import describe_other_clusters
+from distinv.wire.messages import StatusReply
 
 
-def check_duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> list[Finding]:
+def check_duplicate_clusters(
+    cluster: str, cluster_id: int, seen: Observations, replies: Sequence[StatusReply]
+) -> list[Finding]:
     """Report other clusters with the same name. Such clusters never merge."""
     others: dict[str, list[str]] = {}
     for server in seen.servers:
@@ -17,6 +23,9 @@ def check_duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) 
     noticed = _noticed_addresses(seen, "foreign_cluster")
     if noticed and not others:  # A notice says less than a beacon: it has no id or name.
         others[""] = noticed
+    if not others:  # The servers may reach a cluster that this machine does not.
+        without_forks = [reply for reply in replies if not reply.forks]
+        return [bad(line) for line in describe_other_clusters(without_forks)]
     return [
         bad(
             f"another cluster is also named {cluster!r}{which}: {listed(servers)}. The two will "

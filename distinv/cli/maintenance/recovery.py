@@ -29,6 +29,16 @@ _WARNING = (
     "and they will rejoin. To proceed, run: distinv recover --data {data} --force {name}"
 )
 
+_NEXT = (
+    "Start this server first. Do not restore or recover on the other machines, because each would "
+    "become a separate shop. Move their data directories aside, also on a machine that returns "
+    "later, and start them with empty ones. Then restart all clients."
+)
+_NEXT_ON_LOG = (
+    "Do not repeat this on the other machines. Start all servers with the new URL and empty data "
+    "directories, and keep any server with the old URL stopped. Then restart all clients."
+)
+
 _LOG_WARNING = (
     "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
     "servers, and recover from the server with the highest entry number. Commands that are "
@@ -161,9 +171,11 @@ def _restore(options: argparse.Namespace) -> int:
         "until": options.until,
     }
     if options.log is None:
-        return _run(options, lambda: restore(options.file, options.data, **how), "restored")
+        return _run(options, lambda: restore(options.file, options.data, **how), "restored", _NEXT)
     create = partial(restore_to_log, options.file, options.log, **how)
-    return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
+    return _run(
+        options, lambda: run_on("asyncio", create), "created a shared log for", _NEXT_ON_LOG
+    )
 
 
 def _recover(options: argparse.Namespace) -> int:
@@ -188,17 +200,21 @@ def _recover(options: argparse.Namespace) -> int:
         )
     if options.log is not None:
         create = partial(recover_to_log, options.data, options.log)
-        return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
-    return _run(options, lambda: recover(options.data), "recovered")
+        return _run(
+            options, lambda: run_on("asyncio", create), "created a shared log for", _NEXT_ON_LOG
+        )
+    return _run(options, lambda: recover(options.data), "recovered", _NEXT)
 
 
-def _run(options: argparse.Namespace, operation: Callable[[], BackupInfo], done: str) -> int:
+def _run(
+    options: argparse.Namespace, operation: Callable[[], BackupInfo], done: str, advice: str = ""
+) -> int:
     with showing_progress():
         found = operation()
-    return _report(options, found, done)
+    return _report(options, found, done, advice)
 
 
-def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
+def _report(options: argparse.Namespace, found: BackupInfo, done: str, advice: str = "") -> int:
     from distinv.model import datetime_of
 
     found_at = datetime_of(found.time_us)
@@ -225,4 +241,6 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
             f"dropped {dropped.commands} later command{'s' * (dropped.commands != 1)}; the backup "
             f"ends at seq {dropped.seq} ({format_time(end)})"
         )
+    if advice:
+        lines.append(advice)
     return show_lines(options, value, *lines)

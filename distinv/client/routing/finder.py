@@ -18,6 +18,7 @@ from distinv.entry import NodeId
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping
+from distinv.wire.passing_over import PassingOver
 
 
 class Finder:
@@ -40,6 +41,7 @@ class Finder:
         self._seek = encode(Discover(context.cluster_name))
         self.dialer = Dialer(context, self.table, self._seek)
         self.problems = ConnectionProblems(context.cluster_name, has_key=bool(endpoint.key_prints))
+        self.passing_over = PassingOver(timing)
         self.lost_at = 0
         """Time when the current server was lost. Only servers seen since then count as alive."""
         self.seen_at = 0
@@ -77,9 +79,19 @@ class Finder:
         self._note_other_cluster(incoming, beacon, now, is_connected=is_connected)
         if is_connected or self._is_bound() or not self._all_servers_silent(now):
             return False
-        endpoint.cluster_id = beacon.cluster_id
-        self._forget_cluster(now)
+        self.turn_to(beacon.cluster_id, now)
         return True
+
+    def turn_to(self, cluster_id: int, now: int) -> None:
+        """Choose another cluster. Call this only while there is no current server."""
+        self._endpoint.cluster_id = cluster_id
+        self._forget_cluster(now)
+
+    def is_of_namesake(self, incoming: Incoming, beacon: Beacon) -> bool:
+        if beacon.cluster_name != self._context.cluster_name:
+            return False
+        is_other = beacon.cluster_id not in (0, self._endpoint.cluster_id)
+        return is_other and not self.dialer.is_stray(incoming.address)
 
     def _note_other_cluster(
         self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool
@@ -147,6 +159,7 @@ class Finder:
         for server in self.table.all():
             self._endpoint.forget(server.node)
         self.table.clear()
+        self.passing_over.reset()
         self.lost_at = now
         self._on_forgotten()
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from distinv.client.context import Context
 from distinv.client.routing.router import Requests, Router
-from distinv.client.routing.servers import Server
+from distinv.client.routing.servers import Server, host_and_port
 from distinv.entry import NodeId
 from distinv.transport.api import Address
 from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
@@ -36,8 +36,11 @@ class ServerReports:
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Learn of a server and its leader from a beacon, if it is of this client's cluster."""
-        if not self._finder.admits(incoming, beacon, now, is_connected=self._is_connected):
+        is_own = self._finder.admits(incoming, beacon, now, is_connected=self._is_connected)
+        if not (is_own or self._passes_over_to(incoming, beacon, now)):
             return
+        if beacon.cluster_id and not self._router.is_served:
+            self._finder.passing_over.on_own_beacon(beacon, now)
         if self._dialer.is_active:
             self._displace_others(incoming.peer, incoming.address, now)
         server = self._finder.record(incoming, beacon, now, is_connected=self._is_connected)
@@ -48,6 +51,19 @@ class ServerReports:
             self._router.learn_leader(beacon.leader, beacon.leader_address, beacon.ballot, now)
         if incoming.fresh:  # A replayed beacon does not prove that its sender is alive.
             self._router.on_alive(server, now)
+
+    def _passes_over_to(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
+        """Turn to a beacon's cluster if the client's first choice stays without a leader."""
+        rule = self._finder.passing_over
+        if not (self._requests.is_newcomer and rule.prefers(beacon)):
+            return False
+        if not self._finder.is_of_namesake(incoming, beacon):
+            return False
+        warning = rule.warning(self._endpoint.cluster_id, beacon)
+        self._requests.warn(Notice("passed_over", host_and_port(incoming.address), warning))
+        self._router.leave(now, silent=False)
+        self._finder.turn_to(beacon.cluster_id, now)
+        return True
 
     def _displace_others(self, node: NodeId, address: Address, now: int) -> None:
         """Stop using a TCP address for other servers, because it now leads to `node`."""
@@ -106,6 +122,8 @@ class ServerReports:
 
     def on_servers(self, server: Server, message: Servers, now: int) -> None:
         """Learn the servers and the leader from a server list, unless its ballot is outdated."""
+        if self._router.current in (None, server.node):
+            self._table.namesakes = message.namesakes
         if not message.leader:
             self._on_leaderless_list(server, message, now)
             return

@@ -26,6 +26,7 @@ from distinv.client.routing.servers import Server
 from distinv.entry import Ballot, NodeId
 from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
+from distinv.wire.events import Notice
 
 
 class Requests(Protocol):
@@ -36,10 +37,19 @@ class Requests(Protocol):
         """Whether the client has a session or has seen data, which ties it to this cluster."""
         ...
 
+    @property
+    def is_newcomer(self) -> bool:
+        """Whether the client has neither a session nor a result of any cluster."""
+        ...
+
+    def warn(self, notice: Notice) -> None:
+        """Report a problem to the application."""
+        ...
+
     def forget_cluster(self) -> None:
         """Discard all state about the cluster, because the client is switching to another cluster.
 
-        A client switches only if it is not `bound`, or if its cluster has dissolved.
+        A client switches only if it has not used its cluster, or if its cluster has dissolved.
         """
         ...
 
@@ -188,6 +198,7 @@ class Router:
 
     def on_serving(self, now: int) -> None:
         """Record that the current server is processing requests, and therefore has a leader."""
+        self.finder.passing_over.reset()
         if self.leaderless:
             self.leaderless = False
             self.finder.slow_down(now)
@@ -235,6 +246,8 @@ class Router:
         self.finder.slow_down(now)
         if server.follows == 0:
             self.become_leaderless(now)
+        elif server.follows:
+            self.finder.passing_over.reset()
         self._requests.rewind(now)
         if resume:
             self._requests.resume()

@@ -104,6 +104,8 @@ class ServerTable:
         self.leader: NodeId | None = None
         """The most recently reported leader, which may have failed since."""
         self.ballot: Ballot = NO_BALLOT
+        self.namesakes: tuple[ServerInfo, ...] = ()
+        """The other serving clusters of this name, as the current server reports them."""
         self._commit = 0
         """Highest commit index that any server has reported."""
 

@@ -109,6 +109,7 @@ class Control:
             announcer.key_users.report(node.now, machine.revoked),
             node.log_status(),
             forks=announcer.histories.forks(),
+            namesakes=announcer.server_list.namesakes(),
             elections=tuple(settings.elections),
             multicasts=tuple(settings.multicasts),
             disk=self.disk,

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
 from distinv.server.admin.key_users import KeyUsers
@@ -14,12 +16,15 @@ from distinv.server.clients.handler import ClientHandler
 from distinv.server.clients.histories import Histories
 from distinv.server.context import Context
 from distinv.server.peers.dissolving import Dissolving
+from distinv.server.peers.namesakes import Namesakes
 from distinv.server.peers.server_list import ServerList
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming, Notice
-from distinv.wire.messages import Beacon
+from distinv.wire.messages import Beacon, ServerInfo
 from distinv.wire.shared_limits import encode_limits
+
+_NAMESAKES_MAX = 8
 
 
 class Announcer:
@@ -48,6 +53,8 @@ class Announcer:
         self.server_list = ServerList(context, client_handler, now)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
+        self.namesakes = Namesakes(context)
+        self.server_list.seen_namesakes = self._seen_namesakes
         self.key_users = KeyUsers(client_handler, context.endpoint, self.server_list.name_of)
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         """Rate limit for duplicate cluster name errors, by the other cluster's id."""
@@ -124,6 +131,7 @@ class Announcer:
             pending_limits=node.limit_options.pending,
             mark=self._mark(),
             forked=forked,
+            has_data=node.has_client_data,
         )
 
     # --- other servers ------------------------------------------------------------------------
@@ -140,6 +148,7 @@ class Announcer:
             return False
         if own_id and beacon.cluster_id:  # Both servers belong to a cluster.
             if beacon.cluster_id != own_id:
+                self.namesakes.on_beacon(incoming, beacon, now)
                 self._alarm(incoming, beacon, now)
                 return False
             self.histories.on_beacon(incoming, beacon, now, self._notify_foreign_server)
@@ -182,6 +191,12 @@ class Announcer:
         if self._foreign_beacons.allows(incoming.peer, now):
             body = encode(self._beacon(now, forked=incoming.peer))
             self._endpoint.send_to(incoming.address, body, now, incoming.seal)
+
+    def _seen_namesakes(self) -> tuple[ServerInfo, ...]:
+        """Return the serving namesakes, including those that use a copy of the shared log."""
+        copies = [replace(each, index=0) for each in self.histories.forks() if each.role == "relay"]
+        copies.sort(key=lambda server: server.node)
+        return (*self.namesakes.serving(), *copies)[:_NAMESAKES_MAX]
 
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Log a duplicate cluster name once a minute, and notify the other cluster."""

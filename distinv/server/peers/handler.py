@@ -83,6 +83,8 @@ class Peers:
             case ClusterProbe():
                 self.dissolving.on_cluster_probe(incoming, message, now)
             case ClusterProbeReply():
+                self.announcer.namesakes.on_probe_reply(incoming, message)
+                self.announcer.server_list.changed()
                 if (met := self.dissolving.on_cluster_probe_reply(message, now)) is not None:
                     self._step(met, now)
             case ClusterDissolved():

@@ -8,7 +8,7 @@ as unreachable.
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Callable, Container
 
 from attrs import frozen
 from msgspec.structs import replace
@@ -58,6 +58,7 @@ class ServerList:
         """Servers that now use a different copy of the shared log, but are still listed in our
         copy.
         """
+        self.seen_namesakes: Callable[[], tuple[ServerInfo, ...]] = tuple
         self._beacons: dict[NodeId, _BeaconInfo] = {}
         """The most recently seen servers."""
         self._leader_list: Servers | None = None
@@ -111,6 +112,13 @@ class ServerList:
             self._leader_list = replace(message, servers=infos)
             self.is_changed = True
 
+    def namesakes(self) -> tuple[ServerInfo, ...]:
+        """Return the serving clusters of this name that this server sees, or else its leader."""
+        seen = self.seen_namesakes()
+        if seen or self._leader_list is None or self._leader_list.leader != self._node.leader:
+            return seen
+        return self._leader_list.namesakes
+
     def on_link_lost(self, peer: NodeId) -> None:
         """Schedule a resend, because the last list sent to `peer` may have been lost."""
         if self._sent_to_peers.pop(peer, None) is not None:
@@ -132,6 +140,8 @@ class ServerList:
         servers falling silent.
         """
         if self._node.leader is None:
+            self.is_changed = True
+        if self._sent_to_clients is not None and self._sent_to_clients.namesakes:
             self.is_changed = True
         if now >= self._refresh_at:
             self._refresh_at = now + self._timing.beacon_us
@@ -155,7 +165,7 @@ class ServerList:
         role = node.role
         leads = isinstance(role, Leader)
         leader = 0 if node.withdrawn or (leads and not node.serving) else node.leader or 0
-        servers = Servers(leader, node.leader_ballot, infos)
+        servers = Servers(leader, node.leader_ballot, infos, self.namesakes())
         if self._sent_to_clients is None or _stable_fields(servers) != _stable_fields(
             self._sent_to_clients
         ):

@@ -82,6 +82,7 @@ def engine_tables(engine: Engine, limits: Limits) -> dict[str, Table]:
         "sessions": Table(engine.machine.session_count, limits.sessions_max),
         "admin requests": Table(len(engine._admin._waiting), limits.servers_max),
         "takers": Table(engine.maintenance.sender.receivers, limits.snapshot_receivers),
+        "namesakes": Table(len(engine.peers.announcer.namesakes.candidates), limits.servers_max),
         "other clusters": Table(len(engine.peers.dissolving._others), limits.servers_max),
     }
     if node.bootstrap is not None:

@@ -22,6 +22,7 @@ from distinv.testing.simulator.cluster.settings import (
     MS,
     MULTICASTS,
     NAMES,
+    NAMESAKES,
     SLOW_SYNC_US,
     PlanSettings,
 )
@@ -178,6 +179,7 @@ _CHOICES = {
     "election": (*ELECTIONS, *HOSTILE),
     "multicast": MULTICASTS,
     "connected": CONNECTED,
+    "namesake": NAMESAKES,
     "names": NAMES,
 }
 
@@ -283,6 +285,8 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     if not born and 2 * len(late) < servers and Random(f"surplus {seed}").random() < 0.7:
         # This is the lowest value with which no fault may lead to a second cluster.
         plan = evolve(plan, expected=servers // 2 + 1)
+    if plan.heal_all:
+        plan = evolve(plan, namesake=Random(f"namesake {seed}").choices(NAMESAKES, (10, 1, 1))[0])
     plan = _with_lost_writes(Random(f"lost writes {seed}"), plan)
     plan = _with_damage(Random(f"damage {seed}"), plan)
     if plan.lacks_plugins < 0:  # The check of that server goes by its name.

@@ -33,6 +33,7 @@ from distinv.testing.simulator.faults.kinds import Fault
 from distinv.testing.simulator.faults.restore import lose_history
 from distinv.testing.simulator.faults.shared_log import disturb_log, lose_records
 from distinv.testing.simulator.hostile import HOSTILE
+from distinv.testing.simulator.namesakes import NamesakeEnding
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.recovery import Recovery
@@ -335,6 +336,8 @@ class Simulation:
         cluster, seed = self.cluster, self.world.seed
         if self._scenario is not None:
             self._scenario.play()
+        elif self.plan.namesake != "none" and self.plan.heal_all:
+            NamesakeEnding(cluster).run()
         elif isinstance(cluster, LogCluster) and seed % 4 == 0:
             return lose_records(cluster)
         elif self.plan.heal_all and seed % 2 == 1 and seed >= LATER_SEEDS:

@@ -309,7 +309,8 @@ class Visit:
         stock = self.stock
         state = shown, stock.is_current, stock.leader_changes, self.language.code, self.owner
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
-        self.version = f'W/"{blake2b(repr((state, servers)).encode(), digest_size=8).hexdigest()}"'
+        content = repr((state, servers, stock.namesakes)).encode()
+        self.version = f'W/"{blake2b(content, digest_size=8).hexdigest()}"'
         if not for_query(self.headers).passes_if_none_match(self.version):
             raise NotModified
 

@@ -18,6 +18,7 @@ those seeds. Campaigns use higher seeds by default.
 ELECTIONS = ("bully", "ring")
 MULTICASTS = ("fanout", "group")
 CONNECTED = ("none", "clients", "all")
+NAMESAKES = ("none", "leftover", "serving")
 NAMES = ("unique", "equal", "changing")
 SLOW_SYNC_US = 100 * MS
 """Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
@@ -171,6 +172,8 @@ class PlanSettings(ABC):
     """Fraction of the received snapshots whose check fails because of a transient read error."""
     setbacks: int = 0
     """Number of times that a minority is hit again after the cluster has fully recovered."""
+    namesake: str = NAMESAKES[0]
+    """The other cluster of this name that appears at the end: "none", "leftover" or "serving"."""
     names: str = NAMES[0]
     """The servers' names: "unique", "equal", or "changing" at every start."""
     drills: bool = False
