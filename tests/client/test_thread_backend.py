@@ -22,6 +22,7 @@ class Client:
     """An asynchronous client, which is also its backend."""
 
     claims = None
+    cluster_name = "shop"
 
     def __init__(self, log):
         self._backend = self

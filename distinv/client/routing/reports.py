@@ -55,7 +55,7 @@ class ServerReports:
     def _passes_over_to(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
         """Turn to a beacon's cluster if the client's first choice stays without a leader."""
         rule = self._finder.passing_over
-        if not (self._requests.is_newcomer and rule.prefers(beacon)):
+        if not (rule.prefers(beacon) and self._requests.is_newcomer):
             return False
         if not self._finder.is_of_namesake(incoming, beacon):
             return False
