@@ -309,7 +309,7 @@ class ClientBackend(Backend):
             try:
                 deadline = self.deadline(None)
                 return await self._query_until(
-                    watch.query(), deadline, False, patience_us=patience_us
+                    watch.query(), deadline, False, may_extend=True, patience_us=patience_us
                 )
             except HistoryMismatch:
                 raise

@@ -17,6 +17,7 @@ from typing import Self, TypeVar
 
 import anyio
 
+from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import close_stack
 from distinv.api import query_builders
 from distinv.api.paging import QueryAfter
@@ -54,6 +55,7 @@ class FollowerPages:
         """Grows to the time of the current server's slowest page. A follower that is further away
         would slow the job down.
         """
+        self._began_at = monotonic_us()
         self._stack = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
@@ -90,7 +92,10 @@ class FollowerPages:
 
     def _best_follower(self) -> NodeId | None:
         """Return the quickest follower, skipping one that has become the current server."""
-        current = self._backend.opened().session.current_server
+        session = self._backend.opened().session
+        if session.traffic.was_slow_since(self._began_at):
+            return None  # A slow line spares the leader anyway, and a follower could time out.
+        current = session.current_server
         return next((node for node in self._followers if node != current), None)
 
     def _find_followers(self) -> None:

@@ -122,6 +122,10 @@ class HistoryCheck:
         """Restart the timeout, because this process was paused and may have missed the response."""
         self._asked_at = now
 
+    def on_link_progress(self, progress_at: int) -> None:
+        """Restart the timeout, because the response may be queued behind other data."""
+        self._asked_at = max(self._asked_at, progress_at)
+
     def check_timeout(self, now: int) -> bool:
         """Return whether the response is overdue, so that another server should be tried."""
         overdue = self._asked is not None and now >= self._overdue_at()

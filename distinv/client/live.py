@@ -12,11 +12,13 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Self
 
 import anyio
 from attrs import evolve
 
+from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import close_stack
 from distinv._util.wrong_with import refuses
 from distinv.api import query_builders
@@ -29,6 +31,7 @@ from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer, names_and_addresses
 from distinv.client.stock_lists import read_claims, read_lists
+from distinv.client.watchdog import Watchdog
 from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
@@ -313,14 +316,24 @@ class LiveStock(LiveReads):
         """Return when the copy has reached a position or has failed, or after the timeout."""
         is_default = timeout is DEFAULT_TIMEOUT
         seconds = self._backend.timeout_us / SECOND if is_default else seconds_of(timeout)
-        with anyio.move_on_after(seconds) as waiting:
-            while self._error is None and (self._copy is None or self._copy.position < position):
-                if self._ended:
-                    raise ConfigError("the client of this LiveStock is closed or has failed")
-                progress = self._progress
+        deadline = anyio.current_time() + seconds
+        while self._error is None and (self._copy is None or self._copy.position < position):
+            if self._ended:
+                raise ConfigError("the client of this LiveStock is closed or has failed")
+            progress = self._progress
+            with anyio.CancelScope(deadline=deadline) as waiting:
                 await self._next_change()
-                if is_default and self._progress > progress:
-                    waiting.deadline = anyio.current_time() + seconds
+            has_advanced = self._progress > progress
+            if waiting.cancel_called and not self.is_loaded:
+                has_advanced |= self._is_receiving()
+            if is_default and has_advanced:
+                deadline = anyio.current_time() + seconds
+            elif waiting.cancel_called:
+                return
+
+    def _is_receiving(self) -> bool:
+        driver = self._backend.driver
+        return driver is not None and driver.session.traffic.is_receiving(monotonic_us())
 
     async def _next_change(self) -> None:
         self._changed = self._changed or anyio.Event()
@@ -401,18 +414,31 @@ class LiveStock(LiveReads):
         """Apply the history. Return only if the claims have to be added."""
         self._current = self._has_leader()
         while True:
-            with anyio.move_on_after(STALE_AFTER_S) as silence:
-                while True:
-                    self._wake()
-                    if self._lacks_claims():
-                        return
-                    if await self._advance(copy, watch) and self._has_leader():
-                        self._current = True
-                        silence.deadline = anyio.current_time() + STALE_AFTER_S
-                        self._wake()
-                        await anyio.sleep(_PAUSE_S)
-            self._current = False
+            with anyio.CancelScope() as polling:
+                async with Watchdog(STALE_AFTER_S, partial(self._on_stale, polling)) as watchdog:
+                    await self._poll(copy, watch, watchdog)
+                    return
             self._backend.opened().session.check_history()
+
+    async def _poll(self, copy: StockCopy, watch: Watch, watchdog: Watchdog) -> None:
+        while True:
+            self._wake()
+            if self._lacks_claims():
+                return
+            if await self._advance(copy, watch) and self._has_leader():
+                self._current = True
+                watchdog.restart()
+                self._wake()
+                await anyio.sleep(_PAUSE_S)
+
+    def _on_stale(self, polling: anyio.CancelScope) -> None:
+        """Mark the copy as outdated, and start over unless the history is still arriving."""
+        self._current = False
+        self._wake()
+        # After a recent response, the next one may be on its way without having begun to arrive.
+        is_answered = anyio.current_time() - self.heard_at < STALE_AFTER_S / 2
+        if not is_answered and not self._is_receiving():
+            polling.cancel()
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
         """Apply the next history rows, and return whether the copy has caught up."""

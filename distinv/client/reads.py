@@ -68,7 +68,7 @@ class PendingRead(msgspec.Struct, eq=False):
     patience_us: int = 0
     """Time that the server may wait for new changes before it responds."""
     may_extend: bool = False
-    """Whether the deadline is only the default one, and moves while a server reports progress."""
+    """Whether the deadline is only the default one, and moves while the read makes progress."""
     begun: bool = False
     """Whether a leader may have started to process the request.
 
@@ -278,6 +278,12 @@ class Reads:
         timeout_us = self._timing.client_deadline_us
         if read.may_extend and read.deadline - now < timeout_us // 2:
             self._calls.postpone(read, now + timeout_us)
+
+    def on_link_progress(self, progress_at: int, after_call: int) -> None:
+        """Keep waiting for the requests in flight that are younger than the call `after_call`."""
+        for read in self._sent():
+            if read.id > after_call and read.sent_at < progress_at:
+                self.on_progress(read.id, progress_at)
 
     def failed(self, message: QueryFailed, now: int) -> None:
         for queue in self._queues:

@@ -9,6 +9,15 @@ from distinv.config import Timing
 DOUBLINGS_MAX = 3
 
 
+def grace_us(timing: Timing) -> int:
+    """Return the length of a silence that is normal during a long poll or within a large message.
+
+    By default this is 420 ms. A long poll then needs only one ping, TCP has time to repair a loss,
+    and the client still leaves a dead server within a second.
+    """
+    return timing.client_silence_us * 7 // 5
+
+
 class Backoff:
     """Exponential backoff with full jitter.
 

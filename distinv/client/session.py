@@ -86,8 +86,8 @@ class ClientSession:
         Reads may complete in any order. If `linearizable` is false, a single server answers from
         its own state once that state has reached `min_seq`. `patience_us` is how long the server
         may wait for new changes before it responds. With `may_extend`, the deadline moves while a
-        server reports progress. A query that `is_cheap` to repeat is sent as a short read if
-        possible. Raises Overloaded.
+        server reports progress or the response is arriving. A query that `is_cheap` to repeat is
+        sent as a short read if possible. Raises Overloaded.
         """
         reads = self._reads
         if len(reads.open) + len(self._short_reads.open) >= self._reads_max:
@@ -273,7 +273,13 @@ class ClientSession:
         for read in long_polls:
             self._calls.next_id = read.id  # The watch is waiting for a completion with this id.
             self._reads.submit(
-                read.body, read.linearizable, read.min_seq, read.deadline, None, read.patience_us
+                read.body,
+                read.linearizable,
+                read.min_seq,
+                read.deadline,
+                None,
+                read.patience_us,
+                read.may_extend,
             )
         # Skip an id, because `old` may have been interrupted while it assigned one.
         self._calls.next_id = old._calls.next_id + 1

@@ -429,6 +429,12 @@ class CommandStream:
         """Restart the timeout, because this process was paused and may have missed replies."""
         self._quiet_since = now
 
+    def on_link_progress(self, progress_at: int, after_call: int) -> None:
+        """Restart the timeout, unless the oldest command is older than the call `after_call`."""
+        oldest = self._window.get(self._lowest) or next(iter(self._waiting.values()), None)
+        if oldest is not None and oldest.id > after_call:
+            self._quiet_since = max(self._quiet_since, progress_at)
+
     def timeout_at(self) -> int | None:
         """Return the time at which the commands in flight time out, or None if there are none."""
         if not self.in_flight:

@@ -2,6 +2,10 @@
 
 A driver passes each datagram to `receive`. After every turn, it sends the datagrams from `flush`.
 It calls `on_deadline` at the time that `deadline` returns.
+
+Invariant: a request is not repeated while the link keeps delivering that request, its response, or
+a message ahead of them. A repetition would only queue behind the original. Traffic on a fast link
+does not postpone the timeout of a request that the server leaves unanswered.
 """
 
 from __future__ import annotations
@@ -91,6 +95,10 @@ class Traffic:
         self.snapshots = SnapshotChannel(endpoint, timing, limits, self.router.ping)
         self.notices: list[Notice] = []
         """Buffer for `take_notices`."""
+        self._last_answer: tuple[int, int] | None = None
+        """The id of the read that was answered last and the time, until they are credited."""
+        self._credited_at = 0
+        """Time at which `_credit_progress` last ran."""
         self._expected_at: int | None = None
         """Time at which the session expects to be called next.
 
@@ -154,11 +162,49 @@ class Traffic:
             self.history.on_paused(now)
         self._endpoint.on_deadline(now)
         self._take_events(now)
+        self._credit_progress(now)
         self.short_reads.on_deadline(now)
         self._calls.expire(now)
         self.polls.on_deadline(now, is_connecting=self.dialer.is_busy(now))
         self._retry_unanswered(now)
         self.router.on_deadline(now)
+
+    def _credit_progress(self, now: int) -> None:
+        """Restart the timers that the invariant covers, just before they are checked."""
+        for server in self.router.table.all():
+            for transfer in self._endpoint.transfers_of(server.node):
+                if transfer.advanced_at > (server.heard_at or 0):
+                    server.heard_at = transfer.advanced_at
+                if transfer.is_open:
+                    self.polls.on_transfer(server.node, transfer.advanced_at)
+                if server.node == self.router.current and transfer.slow_at >= self._credited_at:
+                    self._restart_timeouts(transfer.slow_at, after_call=0)
+                    self.history.on_link_progress(transfer.slow_at)
+        self._credited_at = now
+        if self._last_answer is not None:
+            # Many responses of moderate size fill a slow line as one large response does.
+            call, answered_at = self._last_answer
+            self._last_answer = None
+            self._restart_timeouts(answered_at, after_call=call)
+
+    def _restart_timeouts(self, progress_at: int, *, after_call: int) -> None:
+        """Count the timeouts of the calls that are younger than `after_call` from `progress_at`."""
+        self.stream.on_link_progress(progress_at, after_call)
+        self.reads.on_link_progress(progress_at, after_call)
+
+    def is_receiving(self, now: int) -> bool:
+        """Return whether a large message from the current server is still arriving."""
+        if self.router.current is None:
+            return False
+        incoming, _ = self._endpoint.transfers_of(self.router.current)
+        return incoming.is_open and now - incoming.advanced_at < self._timing.client_answer_us
+
+    def was_slow_since(self, time: int) -> bool:
+        """Return whether a message from the current server has arrived slowly since `time`."""
+        if self.router.current is None:
+            return False
+        incoming, _ = self._endpoint.transfers_of(self.router.current)
+        return incoming.slow_at > time
 
     def deadline(self) -> int:
         """Return the time at which to call `on_deadline`. Call this after `flush`."""
@@ -208,7 +254,23 @@ class Traffic:
             or bool(self.polls.open or self.closer.open)
             or (bool(self.reads.open) and self.reads.in_flight)
         )
-        self.router.update(now, awaiting_reply=awaiting_reply)
+        expects_pauses = awaiting_reply and self._expects_pauses()
+        self.router.update(now, awaiting_reply=awaiting_reply, expects_pauses=expects_pauses)
+
+    def _expects_pauses(self) -> bool:
+        """Return whether the client is within a large message, or waits only for long polls."""
+        if self.router.current is None:
+            return False
+        incoming, outgoing = self._endpoint.transfers_of(self.router.current)
+        if outgoing.is_slow:
+            return True
+        if self.stream.held:
+            return False  # A sale must fail over quickly, even if a page is then sent twice.
+        if incoming.is_open:
+            return True
+        if self.short_reads.open or self._checking:
+            return False
+        return len(self._calls.open) == self.reads.long_polls
 
     # --- The `Requests` interface, used by the router -----------------------------------------
 
@@ -406,6 +468,9 @@ class Traffic:
         if message.number in self.polls.open:
             self.polls.reply(server.node, message, self._reachable())
         elif not self.short_reads.answer(message, now):
+            read = self.reads.open.get(message.number)
+            if read is not None and not read.patience_us:
+                self._last_answer = read.id, now
             self.reads.answer(message)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:

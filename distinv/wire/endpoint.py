@@ -53,6 +53,7 @@ from distinv.wire.path import (
 from distinv.wire.peer import Peer
 from distinv.wire.seal import Opener, Seal
 from distinv.wire.slow_path import Arrival, SlowPath
+from distinv.wire.transfer import Transfer
 from distinv.wire.versions import PROTOCOL_VERSIONS
 
 PAYLOAD_BYTES_MIN = 576
@@ -381,6 +382,13 @@ class Endpoint:
         """Return the boot id of the peer's current process, or 0 if it is not connected."""
         known = self._peers.get(peer)
         return 0 if known is None else known.handshake.boot
+
+    def transfers_of(self, peer: NodeId) -> tuple[Transfer, Transfer]:
+        """Return the progress of large messages from the peer, and of those to the peer."""
+        known = self._peers.get(peer)
+        if known is None:
+            return Transfer(NEVER), Transfer(NEVER)
+        return known.transfers
 
     def connected(self, peer: NodeId) -> bool:
         """Return whether the handshake with the peer has completed."""

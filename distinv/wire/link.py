@@ -58,6 +58,7 @@ from distinv.wire.frame import (
     room_after,
 )
 from distinv.wire.stream import StreamReader, StreamWriter
+from distinv.wire.transfer import Transfer
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 WINDOW_FLOOR_SEGMENTS = 4
@@ -123,6 +124,8 @@ class _Segment(msgspec.Struct):
     payload: bytes
     sent_at: int
     first_sent_at: int
+    bytes_after: int
+    """Number of bytes that remained in the queue when this segment was cut."""
     retransmitted: bool = False
 
 
@@ -148,6 +151,8 @@ class LinkSender:
         """Queued data that has not been sent yet."""
         self.push = self._stream.push
         """Queue a message, or return False if the queue is full."""
+        self.transfer = Transfer(self._timing.client_silence_us)
+        """The acknowledged part of the messages that were queued together."""
         self._base = 0
         self._in_flight: deque[_Segment] = deque()
         self._in_flight_bytes = 0
@@ -246,7 +251,7 @@ class LinkSender:
             payload = stream.cut(size)
             chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
-            flight.append(_Segment(payload, now, now))
+            flight.append(_Segment(payload, now, now, stream.waiting_bytes))
             self._in_flight_bytes += size
             seq += 1
         if seq > first:
@@ -315,6 +320,10 @@ class LinkSender:
                 not retransmitted or segment.sent_at > retransmitted.sent_at
             ):
                 retransmitted = segment
+        if segment.bytes_after:
+            self.transfer.advance(now)
+        elif self.transfer.is_open:
+            self.transfer.finish(now)
         # Karn's rule: take no RTT sample from a retransmitted segment, because its ack is
         # ambiguous, nor from segments that were held up by one.
         if retransmitted:
@@ -432,6 +441,8 @@ class LinkReceiver:
         """Smoothed time for which such requests have waited for their acknowledgements."""
         self._prompt_acks_left = 0
         self._stream = StreamReader(self._limits.message_bytes)
+        self.transfer = Transfer(self._timing.client_silence_us)
+        """The received part of the next message."""
 
     # --- receiving --------------------------------------------------------------------------
 
@@ -449,20 +460,27 @@ class LinkReceiver:
         if stream.broken or not 0 <= offset < self._segments_max:
             return
         if offset:
+            if seq not in order.early:
+                self.transfer.advance(now)
             known, ask_at = order.known, now + self._timing.link_nak_us
             order.keep(seq, payload, ask_at)
             if order.known > known:
                 self._mark_missing(known, seq, ask_at)
             return
+        completed_before = len(bodies)
         if order.known == seq:
             order.next = order.known = seq + 1
             stream.feed(payload, bodies)
-            return
-        for segment in order.close_gap(payload):
-            stream.feed(segment, bodies)
-        if not order.gaps:
-            self.ask_at = NEVER
-            self._recent_gaps.clear()
+        else:
+            for segment in order.close_gap(payload):
+                stream.feed(segment, bodies)
+            if not order.gaps:
+                self.ask_at = NEVER
+                self._recent_gaps.clear()
+        if self.transfer.is_open and len(bodies) > completed_before:
+            self.transfer.finish(now)
+        if stream.partial:
+            self.transfer.advance(now)
 
     def on_announce(self, announce: Announce, now: int) -> None:
         """Handle an Announce chunk, which tells how many segments the sender has sent.

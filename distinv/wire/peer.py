@@ -25,6 +25,7 @@ from distinv.wire.link import NEVER, LinkContext, LinkReceiver, LinkSender, jitt
 from distinv.wire.path import Path
 from distinv.wire.preference import Preference, compare
 from distinv.wire.seal import Seal
+from distinv.wire.transfer import Transfer
 
 _MOVES = 2
 _UNRESPONSIVE_TIMEOUTS = 4
@@ -92,6 +93,10 @@ class Peer:
     def in_use(self) -> bool:
         """Whether the peer is connected or has messages queued."""
         return bool(self.boot) or not self._sender.idle
+
+    @property
+    def transfers(self) -> tuple[Transfer, Transfer]:
+        return self._receiver.transfer, self._sender.transfer
 
     # --- links ------------------------------------------------------------------------------
 

@@ -54,27 +54,28 @@ class StreamReader:
         self.broken = False
         """Whether the sender announced an oversized message, which makes the stream unreadable."""
         self._message_bytes_max = message_bytes_max
-        self._partial = bytearray()
+        self.partial = bytearray()
+        """The beginning of an incomplete message."""
         self._needed = 0
-        """Length that `_partial` must reach before parsing is tried again."""
+        """Length that `partial` must reach before parsing is tried again."""
 
     def feed(self, segment: bytes, bodies: list[bytes]) -> None:
         """Add a segment to the stream, and append any completed messages to `bodies`."""
         if self.broken:
             return
-        if self._partial:
-            self._partial += segment
-            if len(self._partial) < self._needed:
+        if self.partial:
+            self.partial += segment
+            if len(self.partial) < self._needed:
                 return
-            segment = bytes(self._partial)
-            self._partial.clear()
+            segment = bytes(self.partial)
+            self.partial.clear()
         try:
             position = self._split_untrusted(segment, bodies)
         except BadDatagram:
             self.broken = True
             return
         if position < len(segment):
-            self._partial += segment[position:]
+            self.partial += segment[position:]
 
     def _split_untrusted(self, data: bytes, bodies: list[bytes]) -> int:
         """Append the complete messages to `bodies`; return the offset of the remainder."""

@@ -176,3 +176,10 @@ async def test_default_wait_ends_if_the_load_keeps_starting_again():
         async with LiveStock(client) as stock:
             with anyio.fail_after(60), pytest.raises(Unavailable):
                 await stock.wait()
+
+
+async def test_live_stock_on_a_slow_line_reads_no_page_from_a_follower(monkeypatch, answers):
+    monkeypatch.setattr("distinv.client.traffic.Traffic.was_slow_since", lambda *_: True)
+    async with stocked() as (_, client), LiveStock(client) as stock:
+        await stock.wait()
+        assert answers.of_followers[queries.LevelListQuery] == 0

@@ -44,7 +44,9 @@ class Client:
     timeout_us = 10_000_000
 
     def __init__(self):
-        self._backend = self.session = self.router = self
+        self._backend = self.session = self.router = self.driver = self.traffic = self
+        self.is_arriving = False
+        self.polls = 0
         self.seq, self.oldest, self.commands_per_response = 5, 0, 1_000
         self.errors, self.starts, self.listings = [], [], []
         self.is_open, self.is_silent, self.is_old, self.is_restored = True, False, False, False
@@ -62,6 +64,12 @@ class Client:
 
     require_driver = opened
 
+    def is_receiving(self, now):
+        return self.is_arriving
+
+    def was_slow_since(self, time):
+        return False
+
     def check_history(self):
         if self.is_restored:
             raise HistoryMismatch("restored")
@@ -76,6 +84,7 @@ class Client:
         return Page(())
 
     async def next_history(self, watch):
+        self.polls += 1
         await anyio.sleep(RESPONSE_S)
         while self.is_silent:
             await anyio.sleep(0.5)
@@ -240,3 +249,26 @@ async def test_servers_are_unreachable_once_the_copy_is_stale_and_none_answers(c
     assert shown() == [down, down]
     client.current_server = 1
     assert shown() == [up, down]
+
+
+async def test_stale_copy_does_not_ask_again_for_history_that_is_arriving():
+    client = Client()
+    async with LiveStock(client) as stock:
+        await stock.wait()
+        client.is_silent = client.is_arriving = True
+        await anyio.sleep(1)
+        polls = client.polls
+        await anyio.sleep(20)
+        assert not stock.is_current
+        assert client.polls == polls
+
+
+async def test_default_wait_outlasts_a_page_that_is_arriving():
+    client = Client()
+    client.is_silent = client.is_arriving = True
+    async with LiveStock(client) as stock:
+        with anyio.move_on_after(25) as waiting:
+            await stock.wait()
+        assert waiting.cancelled_caught
+        with pytest.raises(NoServer):
+            await stock.wait(timeout=1)

@@ -8,6 +8,7 @@ from typing import TypeAlias
 from attrs import define, field
 
 from distinv.client.context import Context
+from distinv.client.retries import grace_us
 from distinv.client.routing.servers import Server
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
@@ -129,6 +130,7 @@ class Polls:
     def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
         self._calls = context.calls
         self._timeout_us = context.timing.client_silence_us
+        self._grace_us = grace_us(context.timing)
         self._unavailable = unavailable
         self.open: dict[int, Poll] = {}
 
@@ -177,6 +179,13 @@ class Polls:
         for poll in self.open.values():
             if server in poll.sent and server not in poll.replies:
                 poll.settle_at = now + self._timeout_us
+
+    def on_transfer(self, server: NodeId, advanced_at: int) -> None:
+        """Keep waiting for a server whose link is in the middle of a large message."""
+        settle_at = advanced_at + self._grace_us + self._timeout_us
+        for poll in self.open.values():
+            if poll.settle_at is not None and server in poll.sent and server not in poll.replies:
+                poll.settle_at = max(poll.settle_at, settle_at)
 
     def reply(self, source: NodeId, message: PollReply, servers: list[NodeId]) -> None:
         poll = self.open.get(message.number)

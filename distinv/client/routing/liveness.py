@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from distinv.client.context import Context
-from distinv.client.retries import SilenceDetector
+from distinv.client.retries import SilenceDetector, grace_us
 from distinv.client.routing.servers import Server, ServerTable
 from distinv.entry import NodeId
 from distinv.transport.api import Address
@@ -21,6 +21,9 @@ class ServerWatch:
         self, context: Context, table: ServerTable, ping: Callable[[NodeId, int], None]
     ) -> None:
         self.silence = SilenceDetector(context.timing)
+        self.urgent_since: int | None = None
+        """Time since which the client has expected a prompt response, or None."""
+        self._grace_us = grace_us(context.timing)
         self._endpoint = context.endpoint
         self._table = table
         self._ping = ping
@@ -53,14 +56,22 @@ class ServerWatch:
         return addresses
 
     def quiet_since(self, current: NodeId | None) -> int | None:
-        """Return when the current server fell silent, or None if no response is pending."""
+        """Return when the current server fell silent, or None if no response is pending.
+
+        An expected silence counts only after a grace period, so the time may be in the future.
+        """
         pending_since = self.silence.pending_since
         if pending_since is None or current is None:
             return None
         server = self._table.get(current)
-        if server is None or server.heard_at is None or server.heard_at < pending_since:
-            return pending_since
-        return server.heard_at
+        since = pending_since
+        if server is not None and server.heard_at is not None and server.heard_at > since:
+            since = server.heard_at
+        if self.urgent_since is None:
+            return since + self._grace_us
+        if self.urgent_since <= since:
+            return since
+        return min(self.urgent_since, since + self._grace_us)
 
     def check(self, current: NodeId, now: int) -> bool:
         """Ping or probe a silent server when that is due. Return False once it has timed out."""
