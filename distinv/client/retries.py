@@ -7,15 +7,18 @@ from random import Random
 from distinv.config import Timing
 
 DOUBLINGS_MAX = 3
+_REPAIR_ROUND_TRIPS = 16
+"""Round trips for which TCP may deliver nothing, after it has overrun the buffer of a slow line."""
 
 
-def grace_us(timing: Timing) -> int:
+def grace_us(timing: Timing, round_trip_us: int = 0) -> int:
     """Return the length of a silence that is normal during a long poll or within a large message.
 
-    By default this is 420 ms. A long poll then needs only one ping, TCP has time to repair a loss,
-    and the client still leaves a dead server within a second.
+    By default this is 420 ms. A long poll then needs only one ping, and the client still leaves a
+    dead server within a second. `round_trip_us` adds the time for repairing losses on a long path.
     """
-    return timing.client_silence_us * 7 // 5
+    repair_us = min(_REPAIR_ROUND_TRIPS * round_trip_us, 2 * timing.client_answer_us)
+    return timing.client_silence_us * 7 // 5 + repair_us
 
 
 class Backoff:

@@ -40,6 +40,8 @@ from distinv.inventory.protocol.commands import session_key
 from distinv.wire.messages import OpenSession, Reply, Request, RequestNotAppended, SessionOpened
 
 TIMEOUT_DOUBLINGS_MAX = 3
+BULK_BYTES = 8 << 10
+"""Size from which a command is costly to repeat. Such a command has hundreds of lines."""
 
 _FINAL_REJECTIONS: dict[str, type[DistinvError]] = {
     "invalid_request": InvalidRequest,
@@ -200,6 +202,12 @@ class CommandStream:
     def in_flight(self) -> bool:
         """Whether any request awaits a reply from the current server."""
         return self._cursor > self._lowest or self._open_in_flight
+
+    @property
+    def is_bulk(self) -> bool:
+        """Whether the oldest unanswered command is large. All later commands must wait for it."""
+        oldest = self._window.get(self._lowest)
+        return oldest is not None and len(oldest.body) >= BULK_BYTES
 
     @property
     def progress(self) -> StreamProgress:

@@ -25,6 +25,7 @@ from distinv.client.admin.cluster_requests import (
 from distinv.client.context import Context
 from distinv.client.history import HistoryCheck
 from distinv.client.reads import Reads
+from distinv.client.retries import grace_us
 from distinv.client.routing.reports import ServerReports
 from distinv.client.routing.router import Router
 from distinv.client.routing.servers import Server, host_and_port
@@ -181,11 +182,21 @@ class Traffic:
                     self._restart_timeouts(transfer.slow_at, after_call=0)
                     self.history.on_link_progress(transfer.slow_at)
         self._credited_at = now
+        if self.stream.held and self._is_pausing_in_transfer(now):
+            self.stream.on_link_progress(now, after_call=0)
         if self._last_answer is not None:
             # Many responses of moderate size fill a slow line as one large response does.
             call, answered_at = self._last_answer
             self._last_answer = None
             self._restart_timeouts(answered_at, after_call=call)
+
+    def _is_pausing_in_transfer(self, now: int) -> bool:
+        """Return whether a large message has paused, but is still within its grace period."""
+        if self.router.current is None:
+            return False
+        transfers = self._endpoint.transfers_of(self.router.current)
+        pause_us = now - max(transfer.advanced_at for transfer in transfers)
+        return self._timing.client_silence_us <= pause_us < self._allowed_silence_us()
 
     def _restart_timeouts(self, progress_at: int, *, after_call: int) -> None:
         """Count the timeouts of the calls that are younger than `after_call` from `progress_at`."""
@@ -197,7 +208,7 @@ class Traffic:
         if self.router.current is None:
             return False
         incoming, _ = self._endpoint.transfers_of(self.router.current)
-        return incoming.is_open and now - incoming.advanced_at < self._timing.client_answer_us
+        return incoming.is_open and now - incoming.advanced_at < self._timing.client_read_us
 
     def was_slow_since(self, time: int) -> bool:
         """Return whether a message from the current server has arrived slowly since `time`."""
@@ -254,23 +265,23 @@ class Traffic:
             or bool(self.polls.open or self.closer.open)
             or (bool(self.reads.open) and self.reads.in_flight)
         )
-        expects_pauses = awaiting_reply and self._expects_pauses()
-        self.router.update(now, awaiting_reply=awaiting_reply, expects_pauses=expects_pauses)
+        allowed_us = self._allowed_silence_us() if awaiting_reply else 0
+        self.router.update(now, awaiting_reply=awaiting_reply, grace_us=allowed_us)
 
-    def _expects_pauses(self) -> bool:
-        """Return whether the client is within a large message, or waits only for long polls."""
-        if self.router.current is None:
-            return False
-        incoming, outgoing = self._endpoint.transfers_of(self.router.current)
-        if outgoing.is_slow:
-            return True
-        if self.stream.held:
-            return False  # A sale must fail over quickly, even if a page is then sent twice.
-        if incoming.is_open:
-            return True
-        if self.short_reads.open or self._checking:
-            return False
-        return len(self._calls.open) == self.reads.long_polls
+    def _allowed_silence_us(self) -> int:
+        """Return the grace period for long polls or for a large message in transit, or 0."""
+        server = self.router.current
+        if server is None:
+            return 0
+        is_busy = self.stream.held or self.short_reads.open or self._checking
+        if not is_busy and len(self._calls.open) == self.reads.long_polls:
+            return grace_us(self._timing)
+        incoming, outgoing = self._endpoint.transfers_of(server)
+        if not incoming.is_open and not outgoing.is_open:
+            return 0
+        if self.stream.held and not self.stream.is_bulk and not outgoing.is_slow:
+            return 0  # A sale must fail over quickly, even if a page is then sent twice.
+        return grace_us(self._timing, self._endpoint.round_trip_to(server))
 
     # --- The `Requests` interface, used by the router -----------------------------------------
 

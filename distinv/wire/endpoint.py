@@ -390,6 +390,11 @@ class Endpoint:
             return Transfer(NEVER), Transfer(NEVER)
         return known.transfers
 
+    def round_trip_to(self, peer: NodeId) -> int:
+        """Return the shortest round trip to the peer in microseconds, or 0 if it is unknown."""
+        known = self._peers.get(peer)
+        return 0 if known is None else known.round_trip_us
+
     def connected(self, peer: NodeId) -> bool:
         """Return whether the handshake with the peer has completed."""
         known = self._peers.get(peer)

@@ -208,6 +208,11 @@ class LinkSender:
         """Number of consecutive timeouts since new data was last acknowledged."""
         return self._doublings
 
+    @property
+    def round_trip_us(self) -> int:
+        """The shortest round trip of this stream, or 0 before the first sample."""
+        return 0 if self._shortest_us == NEVER else self._shortest_us
+
     def estimate(self, elapsed_us: int) -> None:
         """Take an upper bound of the round-trip time, such as the duration of the handshake."""
         # A longer time probably includes an outage.

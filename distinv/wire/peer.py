@@ -98,6 +98,10 @@ class Peer:
     def transfers(self) -> tuple[Transfer, Transfer]:
         return self._receiver.transfer, self._sender.transfer
 
+    @property
+    def round_trip_us(self) -> int:
+        return self._sender.round_trip_us
+
     # --- links ------------------------------------------------------------------------------
 
     def _begin_stream(self) -> None:

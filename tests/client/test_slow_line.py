@@ -93,13 +93,13 @@ def test_response_that_is_arriving_is_not_requested_again(kind: str, stall_us: i
     assert world.count(Query) == 1
 
 
-@pytest.mark.parametrize("stall_us", [0, 600 * MILLISECOND])
-def test_large_command_is_sent_once(stall_us: int) -> None:
+@pytest.mark.parametrize("stall_at_ms", [200, 2_000, 8_000], ids=["start", "request", "reply"])
+def test_large_command_is_sent_once(stall_at_ms: int) -> None:
     world = SlowWorld()
     retries = world.client.counters()["command_retries"]
     call = world.submit(bytes(300_000), seconds=20)
-    world.run_for(2 * SECOND)
-    world.stall(stall_us)
+    world.run_for(stall_at_ms * MILLISECOND)
+    world.stall(1_500 * MILLISECOND)
     succeed(world, call)
     assert world.client.counters()["command_retries"] == retries
 
@@ -123,12 +123,20 @@ def test_arriving_response_extends_only_a_default_timeout() -> None:
 @pytest.mark.parametrize(("sells", "limit_ms"), [(True, 300), (False, 750)])
 def test_client_leaves_a_server_that_stops_within_a_response(sells: bool, limit_ms: int) -> None:
     world = SlowWorld()
-    world.query(b"300000")
-    world.run_for(SECOND)
+    long_poll(world, b"300000")
+    world.run_for(2 * SECOND)
     world.blocked.add((world.servers[0].address, CLIENT_ADDRESS))
     if sells:
         world.submit(b"sale")
     assert time_to_leave(world) <= limit_ms * MILLISECOND
+
+
+def test_read_on_a_long_path_outlasts_a_stall_but_not_a_dead_server() -> None:
+    world = SlowWorld()
+    world.query(b"300000")
+    world.run_for(SECOND)
+    world.blocked.add((world.servers[0].address, CLIENT_ADDRESS))
+    assert 2 * SECOND < time_to_leave(world) < 3 * SECOND
 
 
 def test_large_responses_on_a_fast_line_do_not_hide_a_stuck_sale() -> None:

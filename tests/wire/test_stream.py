@@ -42,4 +42,4 @@ def test_oversized_message_breaks_stream_without_being_buffered() -> None:
     assert (bodies, reader.broken) == ([b"ok"], True)
     reader.feed(b"\0\0\0\x02no", bodies)
     assert bodies == [b"ok"]
-    assert not reader._partial
+    assert not reader.partial

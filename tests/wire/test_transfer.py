@@ -11,6 +11,8 @@ def test_transfer_is_open_until_its_last_segment_and_slow_after_a_while() -> Non
     assert network.run(5 * SECOND, lambda: a.endpoint.transfers_of(b.id)[1].is_slow)
     network.run(10 * SECOND)
     assert len(b.bodies) == 1
+    assert 400_000 <= a.endpoint.round_trip_to(b.id) <= 410_000
+    assert a.endpoint.round_trip_to(99) == 0
     transfers = *a.endpoint.transfers_of(b.id), *b.endpoint.transfers_of(a.id)
     assert not any(transfer.is_open for transfer in transfers)
 

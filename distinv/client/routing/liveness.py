@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from distinv.client.context import Context
-from distinv.client.retries import SilenceDetector, grace_us
+from distinv.client.retries import SilenceDetector
 from distinv.client.routing.servers import Server, ServerTable
 from distinv.entry import NodeId
 from distinv.transport.api import Address
@@ -23,7 +23,8 @@ class ServerWatch:
         self.silence = SilenceDetector(context.timing)
         self.urgent_since: int | None = None
         """Time since which the client has expected a prompt response, or None."""
-        self._grace_us = grace_us(context.timing)
+        self.grace_us = 0
+        """Length of the silence that is normal until `urgent_since`."""
         self._endpoint = context.endpoint
         self._table = table
         self._ping = ping
@@ -68,10 +69,10 @@ class ServerWatch:
         if server is not None and server.heard_at is not None and server.heard_at > since:
             since = server.heard_at
         if self.urgent_since is None:
-            return since + self._grace_us
+            return since + self.grace_us
         if self.urgent_since <= since:
             return since
-        return min(self.urgent_since, since + self._grace_us)
+        return min(self.urgent_since, since + self.grace_us)
 
     def check(self, current: NodeId, now: int) -> bool:
         """Ping or probe a silent server when that is due. Return False once it has timed out."""

@@ -386,11 +386,11 @@ class Router:
 
     # --- Timers -------------------------------------------------------------------------------
 
-    def update(self, now: int, *, awaiting_reply: bool, expects_pauses: bool = False) -> None:
+    def update(self, now: int, *, awaiting_reply: bool, grace_us: int = 0) -> None:
         """Update the timers at the end of a turn.
 
         `awaiting_reply` is true if a response from the current server is pending.
-        `expects_pauses` is true if even a healthy server may be silent for a while.
+        `grace_us` is the time for which even a healthy server may be silent.
         """
         if self._leader_probe.first_ping_at is not None and self._leader_probe.take_due_ping(now):
             leader = self.table.leader
@@ -400,7 +400,8 @@ class Router:
         if self.current is not None and (awaiting_reply or self.leaderless):
             if silence.pending_since is None:
                 silence.start(now)
-            if expects_pauses and not self.leaderless:
+            if grace_us and not self.leaderless:
+                self.watch.grace_us = grace_us
                 self.watch.urgent_since = None
             elif self.watch.urgent_since is None:
                 self.watch.urgent_since = now

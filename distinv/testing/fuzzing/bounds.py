@@ -37,7 +37,7 @@ def endpoint_tables(endpoint: Endpoint, limits: Limits) -> dict[str, Table]:
         urgent = max(urgent, len(peer.urgent))
         kept += peer._sender._in_flight_bytes + peer._sender._stream.waiting_bytes
         if peer._receiver is not None:
-            kept += peer._receiver._order.early_bytes + len(peer._receiver._stream._partial)
+            kept += peer._receiver._order.early_bytes + len(peer._receiver._stream.partial)
             unasked = max(unasked, len(peer._receiver._recent_gaps))
     return {
         "peers": Table(len(endpoint._peers), limits.peers_max),

@@ -147,7 +147,7 @@ def _stream(data: bytes) -> None:
     reader, bodies = StreamReader(_STREAM_MESSAGE_MAX), list[bytes]()
     for at in range(1, len(data), size):
         reader.feed(data[at : at + size], bodies)
-        assert len(reader._partial) <= _STREAM_MESSAGE_MAX + 4 + size
+        assert len(reader.partial) <= _STREAM_MESSAGE_MAX + 4 + size
     assert all(len(body) <= _STREAM_MESSAGE_MAX for body in bodies)
     try:
         stop = end._split_untrusted(data[1:], whole)
