@@ -112,6 +112,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "client.follower_pages",
         "client.lending",
         "client.live",
+        "client.watchdog",
         "client.loop_thread",
         "partitions",
         "sync",
