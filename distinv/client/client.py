@@ -447,7 +447,8 @@ class InventoryClient(AsyncInventory):
     ) -> None:
         """Remove a server from the voters, so that it can be shut down permanently.
 
-        If the server keeps running, it remains in the cluster as a learner.
+        If the server is running, it stays a learner until `promote_server`, even after a restart.
+        Removing a learner keeps it from getting a vote.
 
         Args:
             server: Name or id of the server.

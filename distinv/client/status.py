@@ -121,6 +121,8 @@ class ServerStatus:
     """Whether the server itself answered this client."""
     transport: str | None = None
     """The medium by which the server answered, such as "udp" or "tcp", if that is known."""
+    never_vote: bool = False
+    """Whether the server stays a learner until an operator promotes it."""
 
 
 @frozen
@@ -614,6 +616,7 @@ def _answering_servers(
                 elections=reply.elections or None,
                 multicasts=reply.multicasts or None,
                 transport=transports.get(reply.node),
+                never_vote=any(info.abstains for info in reply.servers if info.node == reply.node),
             )
         )
     return servers
@@ -644,6 +647,7 @@ def _silent_servers(silent: Sequence[ServerInfo], *, is_on_tcp: bool) -> list[Se
                 digest=None,
                 state_digest=None,
                 answered=False,
+                never_vote=info.abstains,
             )
         )
     return servers

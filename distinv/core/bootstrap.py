@@ -31,7 +31,7 @@ from distinv.config import Limits, Timing
 from distinv.entry import ClusterId, NodeId, Voter, VoterSet
 from distinv.storage.api import BootstrapRecord
 from distinv.transport.api import Address
-from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply
+from distinv.wire.messages import JOIN_ONLY, Beacon, BootstrapOffer, BootstrapReply
 from distinv.wire.passing_over import PassingOver
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
@@ -217,7 +217,7 @@ class Bootstrap:
             return []
         self._peers_ready_at = now + self._timing.discovery_window_us
         found = len(self._uninitialized) + 1
-        awaited = f" of {self._expect}" if self._expect else ""
+        awaited = f" of {self._expect}" if self._expect not in (0, JOIN_ONLY) else ""
         return [LogMessage("info", f"found server {beacon.server_name} ({found}{awaited} so far)")]
 
     def _on_cluster(self, beacon: Beacon, now: int) -> list[BootstrapAction]:
@@ -447,6 +447,8 @@ class Bootstrap:
         if now < self._peers_ready_at:
             self._propose_at = self._peers_ready_at
             return []
+        if self._expect == JOIN_ONLY:
+            return self._log_waiting("a cluster to join, because this server must not vote", now)
         found = self._eligible(self._expect)
         if len(found) < self._expect:
             return self._log_waiting(f"servers: found {len(found)} of {self._expect}", now)

@@ -54,7 +54,7 @@ def start_cluster(node: Replica, proposal: VoterSet) -> None:
     node.append(make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(proposal)))
     finish_bootstrap(node, proposal.cluster_id)
     node.commit = 1
-    node.refresh_voters()
+    node.on_voters_changed()
     if isinstance(node.role, Follower) and node.leader is None:
         node.role.call_election()  # As far as this server knows, there has been no leader yet.
 

@@ -316,8 +316,8 @@ class Leader:
             progress.backlog.observe(commit=node.commit, applied=ack.applied, now=node.now)
         if self._node.note_protocol(source, ack.protocol):
             self.gate.refresh()
-        # A server stops abstaining only when it is promoted or restarted. Any other report that it
-        # does not abstain is an old acknowledgement that arrived out of order.
+        # A server stops abstaining only when it is promoted, or when a restart resets its link.
+        # Any other such report is an old acknowledgement that arrived out of order.
         late = progress.abstains and not self._node.is_voter(source)
         if ack.abstains != progress.abstains and not late:
             progress.abstains = ack.abstains

@@ -589,7 +589,7 @@ def _for_follower(node: Node, source: NodeId, message: Any) -> None:
 
 def _on_removed(node: Node, source: NodeId, message: Removed) -> None:
     if isinstance(node.role, Follower) and source == node.leader:
-        node.abstain(message.voters_index)
+        node.abstain(message.voters_index, stop=message.stop)
         # Acknowledge now, because this server may stop at once and the leader is waiting for
         # confirmation.
         node.role.acknowledge()

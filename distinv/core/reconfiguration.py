@@ -535,6 +535,11 @@ class Reconfiguration:
         for request in list(self.requests):
             is_voter = request.server in self._voting()
             is_decided = is_voter == request.votes and self._is_known_committed()
+            is_own_removal = request.server == node.self_id and not request.votes
+            if is_own_removal and not node.is_voter(node.self_id):
+                # No other server notifies the leader of its removal.
+                node.abstain(node.voters_index, stop=request.stop)
+                is_decided = is_decided and node.abstains
             must_notify = is_decided and not is_voter and self._unaware_of_removal(request.server)
             if is_decided and not must_notify:
                 self._grant(request)
@@ -549,9 +554,7 @@ class Reconfiguration:
         """Report that a request is fulfilled, and let a server that asked to leave stop."""
         node = self._node
         self.requests.remove(request)
-        if request.server == node.self_id and not request.votes:
-            node.abstain(node.voters_index)  # No other server notifies the leader of its removal.
-        elif request.stop:
+        if request.stop and request.server != node.self_id:
             node.send(request.server, Removed(True, node.voters_index))
         node.emit(AdminResult(request.request_id, True, ""))
 

@@ -163,12 +163,6 @@ class Replica(Sequencer):
         self_id, timing, now, recovered = self.self_id, self.timing, self.now, startup.recovered
         self.random = startup.random
         self.preempt = preempt
-        self._abstains_from: int | None = None
-        """Index of the log entry that removed this server at an operator's request, or None.
-
-        The server does not vote until an operator adds it again or restarts it. The index is
-        deliberately kept only in memory, so that a restart clears it.
-        """
         self.sets: VoterSets = ()
         """The active voter sets (invariant 5)."""
         self.promised: Ballot = recovered.promised
@@ -181,6 +175,7 @@ class Replica(Sequencer):
         self.denied_pre_vote: tuple[NodeId, PreVote, int] | None = None
         """The sender, content and time of the last pre-vote, if this server denied it."""
         self.refresh_voters()
+        self._review_abstention()
 
         self.protocols = Protocols(self.limits.servers_max)
         self.health = LocalHealth(timing)
@@ -357,7 +352,7 @@ class Replica(Sequencer):
         truncated or committed.
         """
         self.refresh_voters()
-        self._end_abstention()
+        self._review_abstention()
         voters = self.voters
         if voters != self.election_adapter.members:
             self.voters_heard = {
@@ -376,26 +371,28 @@ class Replica(Sequencer):
 
     @property
     def abstains(self) -> bool:
-        """Whether this server opts out of automatic promotion. It does so until an operator
-        promotes it or restarts it.
-        """
-        return self._abstains_from is not None
+        """Whether this server tells its leader not to promote it automatically."""
+        return self.abstention.is_reported
 
-    def abstain(self, voters_index: int) -> None:
+    def abstain(self, voters_index: int, *, stop: bool) -> None:
         """Record that this server was removed on request, by the voter set at `voters_index`."""
-        if not self.abstains:
+        abstention = self.abstention
+        if abstention.since is None and not abstention.is_leaving:
             self.log_message(
                 "this server was removed on request; it remains a learner and will not be "
                 "promoted automatically"
             )
-        self._abstains_from = voters_index
-        self._end_abstention()
+        if stop:
+            abstention.is_leaving = True
+        else:
+            abstention.since = voters_index
+            self._review_abstention()
 
-    def _end_abstention(self) -> None:
-        given = self.voters_index
-        since = self._abstains_from
-        if since is not None and since < given <= self.commit and self.is_voter(self.self_id):
-            self._abstains_from = None
+    def _review_abstention(self) -> None:
+        index = self.voters_index
+        if 0 < index <= self.commit:
+            votes = self.self_id in self.log.voters_at(index).ids
+            self.abstention.on_committed_voters(index, votes=votes)
 
     # --- time -------------------------------------------------------------------------------------
 

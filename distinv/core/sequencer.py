@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from attrs import field, frozen
 
 from distinv.config import Limits, Timing
+from distinv.core.abstention import Abstention
 from distinv.core.bootstrap import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
@@ -57,6 +58,7 @@ class Startup:
     """
     former_ids: tuple[NodeId, ...] = ()
     """The ids that this server has given up."""
+    abstention: Abstention = field(factory=Abstention)
     log: Log = field(init=False)
     """The sequencer's log. The election is created before the sequencer, and reads names here."""
 
@@ -113,6 +115,7 @@ class Sequencer(ABC):
         recovered, applied = startup.recovered, startup.applied
         self.self_id = self_id = startup.self_id
         self.former_ids = startup.former_ids
+        self.abstention = startup.abstention
         self.server_name = startup.server_name
         self.cluster_name = startup.cluster_name
         self.timing = timing = startup.timing

@@ -9,11 +9,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from distinv._util.durable import replacement
 from distinv.entry import NodeId
 from distinv.errors import StorageError
 from distinv.runtime.archive import reset_reasons
-from distinv.runtime.maintenance.ownership import give
+from distinv.runtime.small_files import save_text
 from distinv.server.peers.affiliation import Affiliation
 from distinv.storage.failures import disk_failure
 
@@ -26,13 +25,7 @@ def save_affiliation(data_dir: Path, affiliation: Affiliation) -> None:
     """Replace the file atomically and durably. Raises StorageError."""
     lines = [f"cluster {affiliation.cluster_id:016x}\n"]
     lines += [f"server {node:016x}\n" for node in affiliation.ids]
-    path = data_dir / AFFILIATION_FILE
-    try:
-        with replacement(path, name=f"{AFFILIATION_FILE}.new") as new:
-            new.write_text("".join(lines), "ascii")
-            give(new, like=data_dir)
-    except OSError as error:
-        raise disk_failure(path, error) from error
+    save_text(data_dir / AFFILIATION_FILE, "".join(lines))
 
 
 def read_affiliation(data_dir: Path) -> Affiliation | None:

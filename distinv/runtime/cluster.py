@@ -60,7 +60,7 @@ from distinv.storage.api import StorageFactory
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.tcp_with_udp import open_udp_and_tcp
 from distinv.wire.key_file import KEY_VARIABLE, content_or_path, load_key
-from distinv.wire.messages import StatusReply
+from distinv.wire.messages import JOIN_ONLY, StatusReply
 
 
 @refuses("with", "use `async with` in a coroutine, or run the server with `distinv serve`")
@@ -95,6 +95,7 @@ class Cluster:
         seed: int | None = None,
         log: str | LogFactory | None = None,
         advertise: str | None = None,
+        never_vote: bool = False,
     ) -> None:
         """Configure the server. Nothing is opened until the context is entered.
 
@@ -128,6 +129,10 @@ class Cluster:
                 commands, every server accepts them, and no leader is elected.
             advertise: The "HOST:PORT" or "HOST" at which clients reach this server, if it differs
                 from the bound address, for example behind NAT or a published port. Requires `log`.
+            never_vote: Stay a learner until an operator promotes this server, as after a removal.
+                The data directory remembers this. The server founds no cluster, and does not count
+                toward `expect`. A voter keeps its vote until it is removed. A shared log has no
+                votes, so the option has no effect there.
 
         Raises:
             ConfigError: An argument is invalid, or the key cannot be loaded.
@@ -141,6 +146,9 @@ class Cluster:
         self._server_name = _server_name(server_name, directory, limits)
         if expect is not None:
             expect = checked_integer("expect", expect, 1, limits.servers_max)
+        never_vote = checked_flag("never_vote", never_vote) and log is None
+        if never_vote:
+            expect = JOIN_ONLY
         _check_own_addresses(bind, advertise, has_log=log is not None)
         addresses = server_addresses(servers, discovery, self._config.network)
         registry = Plugins(checked_list("plugins", plugins))
@@ -162,6 +170,7 @@ class Cluster:
                 elections=registry.switchable("election"),
                 multicasts=registry.switchable("multicast"),
                 trace_clock_ns=time.perf_counter_ns if LOGGER.isEnabledFor(logging.DEBUG) else None,
+                never_vote=never_vote,
             ),
             config=self._config,
             data_dir=directory,
@@ -175,6 +184,7 @@ class Cluster:
             multicast=registry.load("multicast", multicast),
             discovery=registry.load("discovery", discovery),
             discovery_name=registry.name_of("discovery", discovery),
+            discovery_option=discovery if isinstance(discovery, str) else "",
             transport=registry.load(
                 "transport", open_udp_and_tcp if transport is None else transport
             ),

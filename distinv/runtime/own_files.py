@@ -22,7 +22,9 @@ _DATA_FILE = re.compile(
     rf"|{OUTGOING_SNAPSHOT.pattern}"
 )
 """The files that hold or describe the server's copy of the cluster's data."""
-_PERMANENT_FILE = re.compile(r"lock|(keyring|cluster-membership)(\.new)?")
+_PERMANENT_FILE = re.compile(
+    r"lock|(keyring|cluster-membership|never-vote|server-addresses)(\.new)?"
+)
 """The files that stay when the server starts over."""
 
 NEW_ARCHIVE = "archive.new"

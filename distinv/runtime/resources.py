@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from random import Random
@@ -70,6 +71,8 @@ class Plan:
     multicast: MulticastFactory
     discovery: DiscoveryFactory
     discovery_name: str
+    discovery_option: str = ""
+    """The discovery's name with its argument, unless it was given as a factory."""
     transport: TransportFactory
     storage: StorageFactory
     observer_group: ObserverGroup
@@ -84,6 +87,8 @@ class KeepsStore:
     """
 
     _store: Snapshot | None = None
+    abstains_since: Mapping[int, int | None] = {}
+    """Stands in for the `never-vote` file. The key is the server's id."""
 
     def keep_store(self, machine: StateMachine) -> None:
         """Save a snapshot of `machine`.

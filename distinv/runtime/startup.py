@@ -8,7 +8,6 @@ everything opened so far is closed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
@@ -27,10 +26,10 @@ from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.discovery.static import StaticDiscovery
 from distinv.entry import NodeId
-from distinv.errors import ConfigError, StorageError
+from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
-from distinv.runtime.affiliation_file import save_affiliation
 from distinv.runtime.maintenance.ownership import inherit_owner
+from distinv.runtime.membership_files import MembershipFiles, RunInThread
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
 from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.backend import Backend
@@ -67,7 +66,7 @@ class RuntimeContext:
     discovery: Discovery = field(init=False)
     backend: Backend | None = field(init=False)
     engine: Engine = field(init=False)
-    _has_failed_to_save: bool = field(init=False, default=False)
+    _files: MembershipFiles = field(init=False)
 
     async def renew(self, reason: ResetReason | None) -> None:
         """Replace `resources` and `engine`. With a `reason`, archive the data first."""
@@ -97,6 +96,9 @@ class RuntimeContext:
             read_log=resources.storage.read,
             scrub_log=resources.storage.scrub if isinstance(resources.storage, Journal) else None,
         )
+        self._files = MembershipFiles(
+            plan, resources, context.endpoint.self_id, self.transport.address
+        )
         start = Start(
             resources.recovered,
             monotonic_us(),
@@ -105,29 +107,23 @@ class RuntimeContext:
             resources.affiliation,
             committed=0 if resources.applied is None else resources.applied.index,
             lost_journal=resources.lost_journal,
+            abstains_since=self._files.abstains_since,
+            addresses=self._files.hints(),
         )
         self.engine = resources.engine = Engine(context, start, self.backend)
         bootstrap = self.engine.node.bootstrap
         if bootstrap is not None and bootstrap.joins:
             plan.observer_group.log(f"waiting for the servers of cluster {bootstrap.joins:016x}")
+        if plan.settings.never_vote and self.engine.self_id in self.engine.node.voters:
+            plan.observer_group.log(
+                "this server is a voter, and --never-vote (never_vote=) takes no vote away: "
+                f"run `distinv remove {plan.settings.server_name}`",
+                "warning",
+            )
 
-    async def remember_cluster(self, run: Callable[[Callable[[], None]], Awaitable[None]]) -> None:
-        """Save a new cluster or id, so that it outlasts the journal. `run` calls a thread."""
-        resources, cluster_id = self.resources, self.engine.joined_cluster
-        if resources.inline or not cluster_id:
-            return
-        affiliation = resources.affiliation.with_id(cluster_id, self.engine.self_id)
-        if affiliation == resources.affiliation:
-            return
-        try:
-            await run(partial(save_affiliation, self.plan.data_dir, affiliation))
-        except StorageError as error:
-            # A full disk need not stop a server, whose journal has its space already.
-            if not self._has_failed_to_save:
-                self.plan.observer_group.log(str(error), "warning")
-            self._has_failed_to_save = True
-        else:
-            resources.affiliation = affiliation
+    async def remember_cluster(self, run: RunInThread) -> None:
+        """Save the server's membership, so that it outlasts the process and the journal."""
+        await self._files.save(self.engine, run)
 
     def new_endpoint(self, node: NodeId, boot: int) -> Endpoint:
         plan, keyring, payload = self.plan, self.resources.keyring, self.transport.payload_bytes

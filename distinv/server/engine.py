@@ -23,6 +23,7 @@ from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
 from distinv.core import events
+from distinv.core.abstention import Abstention
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.core.protocols import Holdout
@@ -83,6 +84,10 @@ class Start:
     """Index of the last entry in the journal that this server is known to have applied."""
     lost_journal: LostJournal | None = None
     """Set if the engine must only wait until it may rejoin. `recovered` must then be empty."""
+    abstains_since: int | None = None
+    """The saved value of `Abstention.since`."""
+    addresses: dict[NodeId, Address] = field(factory=dict)
+    """The last known addresses of the other servers."""
 
 
 class Engine:
@@ -123,6 +128,8 @@ class Engine:
         self.leaving = Leaving(node, timing)
         self.peers = backend.peers(context, client_handler, start.remembered, now)
         self._announcer = self.peers.announcer
+        self.hints = self._announcer.hints
+        self.hints.addresses = start.addresses
         self._proposer = SettingsProposer(node, self.peers.other_limits.supporters)
         self.plugins = RunningPlugins(context, self.multicaster)
         self.control = backend.control(
@@ -631,4 +638,9 @@ def _startup_of(context: Context, start: Start) -> Startup:
         boot=context.endpoint.boot,
         committed=start.committed,
         former_ids=start.affiliation.former_ids(context.endpoint.self_id),
+        abstention=Abstention(
+            start.abstains_since,
+            is_saved=start.abstains_since is not None,
+            never_vote=context.settings.never_vote,
+        ),
     )

@@ -28,6 +28,10 @@ from distinv.wire.shared_limits import Limit, LimitUse
 from distinv.wire.versions import NEWEST_PROTOCOL, PROTOCOL_VERSIONS, Since
 
 _MANY = Meta(max_length=ITEMS_MAX)
+JOIN_ONLY = 65_535
+"""`Beacon.expect` of a server that must not vote. No release proposes a voter that expects another
+number of servers than the proposer does.
+"""
 FORMER_IDS_MAX = 4
 _FormerIds = Annotated[tuple[Number, ...], Meta(max_length=FORMER_IDS_MAX)]
 
@@ -636,6 +640,8 @@ class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
     """Time for which the server has had no leader: 0 if it has one, None if unknown."""
     suspect: bool = False
     """Whether the server's store is damaged, outvoted or disputed. Since protocol 4."""
+    abstains: bool = False
+    """Whether the server is a learner that is not promoted automatically. Since protocol 7."""
 
 
 class Servers(_Message, frozen=True, tag=58):

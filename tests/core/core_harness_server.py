@@ -11,6 +11,7 @@ from attrs import Factory, define
 from core_builders import command
 
 from distinv.core import events
+from distinv.core.abstention import Abstention
 from distinv.core.candidate import Candidate
 from distinv.core.leader import Leader
 from distinv.core.node import Node
@@ -47,6 +48,9 @@ class Server:
     skew_us: int = 0
     applies: bool = True
     """Whether the store applies committed entries. Otherwise they become a backlog."""
+    never_vote: bool = False
+    saves_abstention: bool = True
+    abstains_since: int | None = None
     former_ids: tuple[NodeId, ...] = ()
     alive: bool = False
     boot: int = 0
@@ -104,6 +108,9 @@ class Server:
             has_client_data=False,
             speaks=(PROTOCOL_VERSIONS[0], self.protocol),
             former_ids=self.former_ids,
+            abstention=Abstention(
+                self.abstains_since, self.abstains_since is not None, self.never_vote
+            ),
         )
         self.node = Node(
             startup,
@@ -186,6 +193,9 @@ class Server:
         while self.applies and self.applied < self._commit:
             self._apply_next()
         self.step(events.EndTurn())
+        if self.saves_abstention:
+            self.abstains_since = self.node.abstention.since
+            self.node.abstention.is_saved = self.abstains_since is not None
         self._plan_wake()
 
     def deliver(self, event: events.Event) -> None:

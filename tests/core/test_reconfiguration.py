@@ -12,7 +12,7 @@ from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.core.events import AdminResult
 from distinv.entry import EntryKind, NodeId, decode_voters, encode_voters
-from distinv.wire.messages import Append, AppendAck, Heartbeat, HeartbeatAck, Removed
+from distinv.wire.messages import JOIN_ONLY, Append, AppendAck, Heartbeat, HeartbeatAck, Removed
 
 QUICK = Timing(autopilot_us=100 * MS, promote_after_us=300 * MS, evict_after_us=5_000 * MS)
 
@@ -401,7 +401,7 @@ def test_removed_server_can_be_promoted_on_request() -> None:
     assert 5 in voters_of(cluster[5]), "the next leader must keep the promotion"
 
 
-def test_removed_server_is_promoted_again_after_a_restart() -> None:
+def test_removed_server_of_an_older_release_is_promoted_again_after_a_restart() -> None:
     cluster = CoreCluster(5, timing=QUICK)
     leader = cluster.elect(1)
     cluster.settle()
@@ -409,10 +409,55 @@ def test_removed_server_is_promoted_again_after_a_restart() -> None:
     assert cluster.run(5_000, lambda: 7 in leader.responses)
     cluster.run(5_000)
     assert has_voters(cluster, 1, 2, 3)
+    cluster[5].abstains_since = None
     cluster[5].restart()
     assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5)), (
         "the same leader must promote the server"
     )
+
+
+def test_removal_is_confirmed_only_after_it_is_saved() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[5].saves_abstention = False
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: cluster[5].node.abstention.since is not None)
+    assert not cluster.run(500, lambda: 7 in cluster[1].responses)
+    cluster[5].saves_abstention = True
+    assert cluster.run(500, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
+
+
+def test_removal_outlasts_restarts_until_a_promotion() -> None:
+    cluster = CoreCluster(5, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    removed(cluster, 5)
+    for server in cluster.servers.values():
+        server.restart()
+    cluster.run(5_000)
+    assert has_voters(cluster, 1, 2, 3)
+    cluster[5].saves_abstention = False  # The server crashes before it has saved its promotion.
+    cluster.settle().change_vote(8, 5, votes=True)
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    assert cluster.run(1_000, lambda: not cluster[5].node.abstains)
+    cluster[5].restart()
+    assert cluster.run(1_000, lambda: not cluster[5].node.abstains)
+
+
+def test_never_vote_server_founds_no_cluster_and_is_not_promoted() -> None:
+    cluster = CoreCluster(4, timing=QUICK, bootstrapped=False, expect=0)
+    for server in cluster.servers.values():
+        server.crash()
+    cluster[1].never_vote = True
+    cluster[1].expect = JOIN_ONLY
+    cluster[1].start()
+    cluster.run(3_000)
+    assert cluster[1].node.bootstrap is not None
+    cluster[2].start()
+    cluster[3].start()
+    cluster.run(8_000)
+    assert voters_of(cluster[1]) in ((2,), (3,))
+    assert cluster[1].abstains_since is not None
 
 
 def test_removed_server_abstains_even_if_its_log_lags() -> None:

@@ -276,6 +276,12 @@ distinv/server/peers/stop_safety.py
  5. A voter that has just started is not ready until it has heard from the others.
     server/test_contacts.py::test_restart_of_a_follower_does_not_hide_a_cut
 
+distinv/core/abstention.py
+ 1. A removal is confirmed only after it is saved.
+    core/test_reconfiguration.py::test_removal_is_confirmed_only_after_it_is_saved
+ 2. A saved removal ends only with a promotion.
+    core/test_reconfiguration.py::test_removal_outlasts_restarts_until_a_promotion
+
 distinv/server/peers/affiliation.py
  1. A directory that has been part of a cluster founds no other, and joins no other.
     runtime/test_affiliation.py::test_server_that_was_fetching_its_first_snapshot_founds_no_cluster

@@ -13,8 +13,11 @@ import distinv
 from distinv import InventoryStore
 from distinv._util.durable import replace_file, replacement, sync_path
 from distinv.cli.cluster.keys import write_secret
+from distinv.entry import NodeId
 from distinv.inventory.database.file import replace_store
 from distinv.layout import Layout
+from distinv.runtime.abstention_file import ABSTENTION_FILE, save_abstention
+from distinv.runtime.addresses_file import ADDRESSES_FILE, SavedAddresses, save_addresses
 from distinv.runtime.affiliation_file import AFFILIATION_FILE, save_affiliation
 from distinv.runtime.keyring_file import KEYRING_FILE, open_keyring
 from distinv.server.peers.affiliation import Affiliation
@@ -23,6 +26,14 @@ from distinv.wire.keyring import make_box
 
 def save_membership(path: Path, version: int) -> None:
     save_affiliation(path.parent, Affiliation(version))
+
+
+def save_removal(path: Path, version: int) -> None:
+    save_abstention(path.parent, NodeId(1), version)
+
+
+def save_hints(path: Path, version: int) -> None:
+    save_addresses(path.parent, SavedAddresses(0, 0, {NodeId(1): ("127.0.0.1", version)}))
 
 
 def save_keyring(path: Path, version: int) -> None:
@@ -50,6 +61,8 @@ def save_store(path: Path, version: int) -> None:
 
 SAVERS: dict[str, Callable[[Path, int], None]] = {
     AFFILIATION_FILE: save_membership,
+    ABSTENTION_FILE: save_removal,
+    ADDRESSES_FILE: save_hints,
     KEYRING_FILE: save_keyring,
     "layout.toml": save_layout,
     "stock.csv": save_export,

@@ -1,4 +1,4 @@
-"""A rejoin, a repair and a dissolution survive an interruption at every file operation.
+"""A rejoin, a repair, a dissolution and a removal survive an interruption at every file operation.
 
 Each recovery runs once, while the directories of all three servers are copied after every change
 to the victim's files. The servers then restart from each copy, as if all had been killed.
@@ -333,3 +333,36 @@ async def test_recovery_survives_an_interruption_at_every_file_operation(tmp_pat
         first_state_with_new(step, stage.interruptions)
     for number in range(len(stage.interruptions)):
         await check_interruption(stage, number)
+
+
+@pytest.mark.slow
+async def test_removal_survives_an_interruption_at_every_file_operation(tmp_path):
+    """The victim saves its addresses, is removed, and is promoted again."""
+    stage = Stage(tmp_path / "recorded")
+    await stage.found_cluster()
+    (stage.directory / "server-addresses").unlink()
+    async with running(*stage.others()), stage.client() as client:
+        with stage.record():
+            async with running(stage.victim()) as (victim,):
+                await client.remove_server(victim.node_id, confirmed=True)
+                confirmed = len(stage.interruptions) - 1
+                await client.promote_server(victim.node_id)
+                await eventually(lambda: not (stage.directory / "never-vote").exists())
+    for step in ("server-addresses.new", "never-vote.new"):
+        first_state_with_new(step, stage.interruptions)
+    for number, (_, tree) in enumerate(stage.interruptions):
+        shop = Shop(tmp_path / f"restart-{number}")
+        write_tree(shop.root, tree)
+        await check_restart_after_removal(shop, stage, is_removed=number == confirmed)
+        shutil.rmtree(shop.root)
+
+
+async def check_restart_after_removal(shop, stage, *, is_removed):
+    async with running(shop.victim(), *shop.others()) as servers, shop.client() as client:
+        victim = servers[0]
+        if is_removed:
+            await anyio.sleep(ALONE_S)
+            assert victim.status().role == "learner"
+        await client.promote_server(victim.node_id)
+        await eventually(lambda: has_full_strength(servers, stage.cluster_id), every_s=POLL_S)
+        await eventually(lambda: not (shop.directory / "never-vote").exists())

@@ -23,7 +23,8 @@ _MEMBERSHIP_COMMANDS = (
     (
         "remove",
         "remove a server from the voters",
-        "Remove a server from the voters, for example because it is permanently lost.",
+        "Remove a server from the voters, for example because it is permanently lost. A "
+        "running server, even a learner, then gets no vote until you promote it.",
     ),
     (
         "leave",

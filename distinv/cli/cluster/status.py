@@ -188,7 +188,7 @@ def row(server: ServerStatus) -> tuple[object, ...]:
     return (
         server.name,
         server.role,
-        "yes" if server.votes else "no",
+        _vote(server),
         server.seq,
         server.index,
         server.lag,
@@ -197,6 +197,12 @@ def row(server: ServerStatus) -> tuple[object, ...]:
         server.state_digest and server.state_digest[:SHOWN],
         server.digest,
     )
+
+
+def _vote(server: ServerStatus) -> str:
+    if server.votes:
+        return "yes"
+    return "never" if server.never_vote else "no"
 
 
 def _duration(us: int) -> str:

@@ -12,7 +12,7 @@ from distinv.cli.doctor.findings import Finding, bad, good, listed, note, warnin
 from distinv.cli.doctor.server_names import ServerNames
 from distinv.client.status import ClusterStatus, cluster_status, describe_unchecked, is_running
 from distinv.config import SECOND
-from distinv.wire.messages import ServerInfo, StatusReply
+from distinv.wire.messages import JOIN_ONLY, ServerInfo, StatusReply
 
 
 def check_shared_log(
@@ -67,6 +67,13 @@ def explain_no_bootstrap(
             f"these servers belong to cluster {members[0].joins:016x}, but have no data yet: "
             f"{listed(reply.name for reply in members)}. Start the cluster's other servers. If it "
             "is permanently gone, move their data directories aside, and restart them"
+        )
+    joining = {server.node for server in seen.servers if server.expect == JOIN_ONLY}
+    replies = [reply for reply in replies if reply.node not in joining]
+    if not replies:
+        return bad(
+            f"cluster {cluster!r} is not bootstrapped yet, and all servers found so far have "
+            "--never-vote: start the other servers"
         )
     names = sorted(reply.name for reply in replies)
     answering = {reply.node for reply in replies}

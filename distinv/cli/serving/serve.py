@@ -85,6 +85,11 @@ def add_to(commands: Commands) -> None:
         help="storage plugin, such as journal or memory",
     )
     parser.add_argument(
+        "--never-vote",
+        action="store_true",
+        help="stay a learner until `distinv promote`, for example in a branch on a slow line",
+    )
+    parser.add_argument(
         "--preempt",
         action="store_true",
         help="take over leadership if the current leader has a lower server id",
@@ -162,6 +167,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
         insecure=options.insecure,
         server_name=options.name,
         config=with_limits(config_of(options), options),
+        never_vote=options.never_vote,
         preempt=options.preempt,
         seed=options.seed,
         plugins=plugins,

@@ -15,6 +15,7 @@ from distinv.server.admin.key_users import KeyUsers
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.clients.histories import Histories
 from distinv.server.context import Context
+from distinv.server.peers.address_hints import AddressHints
 from distinv.server.peers.dissolving import Dissolving
 from distinv.server.peers.namesakes import Namesakes
 from distinv.server.peers.server_list import ServerList
@@ -51,6 +52,7 @@ class Announcer:
         self._log = context.log
         self.announce_at = now
         self.server_list = ServerList(context, client_handler, now)
+        self.hints = AddressHints(context, self.server_list)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
         self.namesakes = Namesakes(context)
@@ -86,8 +88,11 @@ class Announcer:
         body = encode(self._beacon(now))
         # Also send to the servers named in the log, so that they learn which of our addresses they
         # can reach.
-        for target in (*self._targets(), *self._node.announced_addresses()):
+        targets = [*self._targets(), *self._node.announced_addresses()]
+        targets += [each for each in self.hints.beacon_targets() if each not in targets]
+        for target in targets:
             self._endpoint.send_to(target, body, now)
+        self.hints.connect(now)
         self.key_users.update(now)
         self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
         self.server_list.refresh(now)

@@ -64,7 +64,7 @@ class ServerList:
         self._leader_list: Servers | None = None
         """The latest list received from a leader."""
         self._first_list_at = now
-        self._latest_list_at = now
+        self.latest_list_at = now
         self._voter_entries_stored: dict[NodeId, int] = {}
         """The value of `Reconfiguration.voter_entries_stored` when the list was last sent."""
         self.is_changed = False
@@ -107,7 +107,7 @@ class ServerList:
         if message.ballot >= self._node.leader_ballot:
             if self._leader_list is None:
                 self._first_list_at = self._node.now
-            self._latest_list_at = self._node.now
+            self.latest_list_at = self._node.now
             infos = message.servers[: self._limits.servers_max]
             self._leader_list = replace(message, servers=infos)
             self.is_changed = True
@@ -213,7 +213,7 @@ class ServerList:
         A leader of release 0.4 or earlier does not resend the list for a new index alone. It does
         resend it if a lag changes, so the lags in a list that was not replaced are still valid.
         """
-        age_us = self._node.now - self._latest_list_at
+        age_us = self._node.now - self.latest_list_at
         is_confirmed = age_us > _REFRESH_BEACONS * self._timing.beacon_us
         if is_confirmed and info.index and info.lag is not None:
             return max(info.index, self._node.commit - info.lag)
@@ -279,6 +279,7 @@ class ServerList:
             if from_leader is not None
             else None,
             self.leaderless.lasts_us(self._node.now),
+            abstains=node.abstention.is_reported and node.self_id not in self._voters(),
         )
 
     def _leader_info_of(self, server: int) -> ServerInfo | None:
@@ -303,6 +304,7 @@ class ServerList:
                 peer in voters,
                 max(0, node.commit - index),
                 0 if reached else self._no_quorum_us(peer),
+                abstains=bool(progress and progress.abstains) and peer not in voters,
             )
         return found
 
@@ -332,9 +334,12 @@ class ServerList:
     def _seen_from_here(self, info: ServerInfo, *, votes: bool) -> ServerInfo:
         server, role = NodeId(info.node), self._role_of(info, votes=votes)
         follows = self._node.leader is not None and role != "unreachable"
+        address = self._address_of(server) or info.address
+        if follows and not self._endpoint.connected(server):
+            address = info.address or address  # The leader knows better than a stale hint.
         return replace(
             info,
-            address=self._address_of(server) or info.address,
+            address=address,
             role=role,
             votes=votes,
             no_quorum_us=0 if follows else self._no_quorum_us(server),

@@ -1,6 +1,6 @@
-"""Two faults that strike a cluster at full strength, each with a check of its own.
+"""Faults that strike a cluster at full strength, each with a check of its own.
 
-Both leave a cluster that works, so the checks of safety and liveness alone would not notice if it
+All leave a cluster that works, so the checks of safety and liveness alone would not notice if it
 handled them badly.
 """
 
@@ -18,6 +18,7 @@ from distinv.testing.simulator.cluster.cluster import LEADER, SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import MS
 from distinv.testing.simulator.scenario import Overdue
+from distinv.testing.virtual_network import BROADCAST
 
 _BACKLOG_ENTRIES = 80
 _ENTRY_US = 60 * MS
@@ -60,6 +61,29 @@ class Drills:
         self._wait(self._has_serving_leader)
         late.long_turns.add_backlog(0, 0)
         self._cluster.start(leader)
+
+    def restart_with_outdated_list(self) -> None:
+        """Cut the power, and keep the only listed server down. Raises Overdue."""
+        world = self._world
+        world.run_until(world.now + 2 * world.timing.beacon_us, lambda: False)
+        leader, followers = self._voters()
+        if leader is None:
+            return
+        lost = self._random.choice([leader, *followers])
+        servers = self._cluster.quorum
+        world.note("world", f"the power fails, and the servers list only {lost.name}")
+        for server in servers:
+            server.crash()
+            server.listed = [lost.address]
+            if server is not lost:
+                self._cluster.start(server)
+        if not world.run_until(
+            world.now + self._cluster.plan.progress_us, self._has_serving_leader
+        ):
+            raise Overdue(f"the servers do not find each other without {lost.name}")
+        for server in servers:
+            server.listed = [BROADCAST]
+        self._cluster.start(lost)
 
     def cut_between_followers(self) -> None:
         """Check `/readyz` and the status during lasting cuts. Raises SafetyViolation."""

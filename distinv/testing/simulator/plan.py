@@ -36,7 +36,15 @@ from distinv.testing.simulator.faults.generator import (
     draw_slow_commands,
     draw_switches,
 )
-from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Damage, Fault, LoseWrite, Rot
+from distinv.testing.simulator.faults.kinds import (
+    Arrive,
+    Blank,
+    ChangeVote,
+    Damage,
+    Fault,
+    LoseWrite,
+    Rot,
+)
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
 from distinv.wire.frame import DATAGRAM_BYTES_MAX
@@ -287,6 +295,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
         plan = evolve(plan, expected=servers // 2 + 1)
     if plan.heal_all:
         plan = evolve(plan, namesake=Random(f"namesake {seed}").choices(NAMESAKES, (10, 1, 1))[0])
+    plan = _with_never_vote(Random(f"never vote {seed}"), plan)
     plan = _with_lost_writes(Random(f"lost writes {seed}"), plan)
     plan = _with_damage(Random(f"damage {seed}"), plan)
     if plan.lacks_plugins < 0:  # The check of that server goes by its name.
@@ -295,6 +304,15 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
         return plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
     plan = _with_setbacks(Random(f"setbacks {seed}"), plan)
     return _with_drills(Random(f"drills {seed}"), plan)
+
+
+def _with_never_vote(random: Random, plan: Plan) -> Plan:
+    """Forbid some of the servers that join an existing cluster to vote."""
+    faults = list(plan.faults)
+    for number, fault in enumerate(faults):
+        if plan.born and isinstance(fault, Arrive) and random.random() < 0.3:
+            faults[number] = evolve(fault, never_vote=True)
+    return evolve(plan, faults=tuple(faults))
 
 
 def _with_drills(random: Random, plan: Plan) -> Plan:

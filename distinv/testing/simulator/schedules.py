@@ -25,6 +25,8 @@ DAY_US = 24 * 3_600 * 1_000 * MS
 TEN_YEARS_US = 10 * 365 * DAY_US
 CLOCK_ERROR_MAX_US = 120_000 * MS
 """Upper bound on the error of a clock that the scenario has not changed."""
+REQUESTS_MAX = 20
+"""Number of times that an operator repeats a request, since a leader change cancels it."""
 
 SCHEDULES: dict[str, Schedule] = {}
 
@@ -716,6 +718,55 @@ def slow_commands(stage: Scenario) -> Script:
         yield stage.wait_for_responses()
         for server, role in zip(stage.servers, roles):
             stage.check(stage.node(server).role is role, f"{server.name} keeps its role")
+    yield Heal(tuple(stage.servers))
+
+
+@_schedule("outdated-list", servers=3)
+def outdated_list(stage: Scenario) -> Script:
+    """The power fails, and the only server in the list of addresses does not return.
+
+    The other two must find each other at the addresses that they remember.
+    """
+    for server in stage.servers:
+        server.keeps_addresses = True
+    yield stage.wait_for_commands()
+    yield stage.sleep(3 * stage.world.timing.beacon_us)
+    lost, *survivors = stage.random.sample(stage.servers, 3)
+    for server in stage.servers:
+        server.crash()
+    for server in survivors:
+        server.listed = [lost.address]
+        stage.cluster.start(server)
+    yield stage.eventually("the survivors have a leader", lambda: stage.leader)
+    yield Heal(tuple(stage.servers))
+
+
+@_schedule("removed-restarts", servers=3)
+def removed_restarts(stage: Scenario) -> Script:
+    """The power fails as soon as a removal is confirmed.
+
+    The removed server must stay a learner until the operator promotes it.
+    """
+    yield stage.wait_for_commands()
+    removed = stage.random.choice(stage.servers)
+
+    def request_until(is_done: Callable[[], bool], *, votes: bool) -> Script:
+        stage.cluster.budget.change_vote(removed, votes=votes)
+        for _ in range(REQUESTS_MAX):
+            leader = yield from stage.wait_for_leader()
+            leader.operator.change_vote(removed.node_id, votes=votes)
+            yield stage.sleep(1_000 * MS, unless=is_done)
+            if is_done():
+                break
+        stage.check(is_done(), "the operator's request takes effect")
+
+    yield from request_until(lambda: stage.world.abstentions.bars(removed.node_id), votes=False)
+    for server in stage.servers:
+        server.crash()
+        stage.cluster.start(server)
+    yield stage.wait_for_responses()
+    yield stage.sleep(stage.world.timing.promote_after_us + 2_000 * MS)
+    yield from request_until(lambda: stage.agrees(stage.servers, 3), votes=True)
     yield Heal(tuple(stage.servers))
 
 

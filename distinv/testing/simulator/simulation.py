@@ -277,7 +277,11 @@ class Simulation:
             recovery.wait_for_full_strength()
         if self.plan.drills and not self.plan.shared_log:
             drills = Drills(self.cluster)
-            for drill in (drills.cut_between_followers, drills.crash_leader_during_backlog):
+            for drill in (
+                drills.cut_between_followers,
+                drills.crash_leader_during_backlog,
+                drills.restart_with_outdated_list,
+            ):
                 drill()
                 recovery.wait_for_full_strength()
         recovery.stop_selling()

@@ -170,7 +170,8 @@ class FaultBudget:
 
     def was_demoted(self, server: SimServer) -> bool:
         """Return whether the server may be staying without a vote at the operator's request."""
-        return server.node_id in self._demoted
+        ids = (server.node_id, *server.affiliation.ids)  # A removal outlasts the journal.
+        return server.never_vote or any(node in self._demoted for node in ids)
 
     def _left_after_removals(self, voters: Sequence[NodeId]) -> int:
         """Return how many of these voters will remain after all pending removals."""

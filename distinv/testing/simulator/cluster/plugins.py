@@ -27,12 +27,14 @@ from distinv.server.engine import Engine
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.world import World
 from distinv.testing.simulator.hostile import PlannedError
+from distinv.wire.messages import JOIN_ONLY
 
 
 class _Server(Protocol):
     world: World
     name: str
     number: int
+    never_vote: bool
     engine: Engine | None
 
     @property
@@ -101,11 +103,12 @@ class ServerPlugins:
         return Settings(
             "shop",
             server.server_name,
-            server.world.plan.expect(server.number),
+            JOIN_ONLY if server.never_vote else server.world.plan.expect(server.number),
             self._labels[0],
             multicast_label=self._labels[1],
             elections=self._elections,
             multicasts=self._multicasts,
+            never_vote=server.never_vote,
         )
 
     def on_exception(self, error: Exception) -> None:

@@ -66,10 +66,15 @@ def check_consensus(server: SimServer, engine: Engine) -> None:
 
 
 def check_leadership(server: SimServer, engine: Engine, now: int) -> None:
-    """If a server leads, report that to the history, and check that its disk still works."""
+    """If a server leads, report that to the history, and check its voters and its disk."""
     node = engine.consensus
     if not isinstance(node.role, Leader):
         return
+    promoted = server.world.abstentions.wrongly_promoted(node, node.role)
+    if promoted is not None:
+        raise SafetyViolation(
+            f"{server.name} promoted {node.name_of(promoted)}, which must not vote"
+        )
     history = server.world.history
     history.on_leader(server.node_id, server.boot, node.role.ballot)
     elected_us = history.elected_us.setdefault(node.role.ballot, server.world.now)

@@ -25,6 +25,8 @@ class Operator:
         """Request that `node` be added to or removed from the voters."""
         server = self._server
         if server.engine is not None:
+            if votes:
+                server.world.abstentions.exempt(node)
             server.engine.change_vote(node, server.now, votes=votes)
             server.wake_now()
 
@@ -68,5 +70,6 @@ class Operator:
         """Make the server leave the cluster. Its `left` becomes true once it may stop."""
         server = self._server
         if server.engine is not None:
+            server.world.abstentions.exempt(server.node_id)  # A restart lets it rejoin.
             server.engine.leaving.begin(server.now)
             server.wake_now()

@@ -11,6 +11,8 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
+from attrs import evolve
+
 from distinv.core.log import Log
 from distinv.election.api import ElectionFactory
 from distinv.entry import (
@@ -46,9 +48,11 @@ from distinv.testing.simulator.cluster.server_files import (
 )
 from distinv.testing.simulator.cluster.server_jobs import BackgroundWork
 from distinv.testing.simulator.cluster.server_long_turns import LongTurns
+from distinv.testing.simulator.cluster.server_membership import SimMembershipFiles
 from distinv.testing.simulator.cluster.server_operator import Operator
 from distinv.testing.simulator.cluster.server_store import SimStore, WatchedMachine
 from distinv.testing.simulator.cluster.server_traps import TrapSpringer, WriteTrap
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS
 from distinv.testing.simulator.cluster.world import Process, World
 from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.transport.api import Address
@@ -78,6 +82,12 @@ class SimServer(Process):
         self._plugins = ServerPlugins(self, election, multicast)
         self.speaks = PROTOCOL_VERSIONS
         """The oldest and newest protocol versions that the server announces when it starts."""
+        self.listed = [BROADCAST]
+        """The addresses that the server's discovery returns."""
+        self.never_vote = False
+        """Whether the server is started with `--never-vote`."""
+        self.keeps_addresses = world.seed >= LATER_SEEDS or world.plan.drills
+        self.files = SimMembershipFiles()
         self.operator = Operator(self)
         self._trap_springer = TrapSpringer(self, traps)
         plan = world.plan
@@ -180,6 +190,8 @@ class SimServer(Process):
         self._pending_start = partial(self._start_engine, opened, random)
         self._opened_machine = opened.machine
         if recovered.node is None:  # No other process can have a new id.
+            if self.never_vote or self.files.abstains_since is not None:
+                world.abstentions.bar(self.node_id)
             self._enter()
         else:
             self._identity_check = self._make_identity_check(random)
@@ -232,7 +244,7 @@ class SimServer(Process):
             node=self.node_id,
             boot=self.boot,
             make_endpoint=lambda: self._endpoint(temporary_id, temporary_boot, random),
-            targets=lambda: [BROADCAST],
+            targets=lambda: self.listed,
             timing=self.world.timing,
             limits=self.world.config.limits,
             random=random,
@@ -261,7 +273,7 @@ class SimServer(Process):
             endpoint=self._endpoint(self.node_id, self.boot, random),
             election=self._plugins.election,
             multicast=self._plugins.multicast,
-            targets=lambda: [BROADCAST],
+            targets=lambda: self.listed,
             random=random,
             stores=self._snapshots,
             group=BROADCAST,
@@ -274,6 +286,8 @@ class SimServer(Process):
             affiliation=self.affiliation,
             committed=self._applied_mark if has_journal else 0,
             lost_journal=opened.lost_journal,
+            abstains_since=self.files.abstains_since,
+            addresses=self.files.addresses,
         )
         self.engine = Engine(context, start, self._backend())
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
@@ -334,12 +348,15 @@ class SimServer(Process):
         self._rolled_back = False
         self._applied_mark = 0
         self.affiliation = Affiliation()
+        self.files = SimMembershipFiles()
         self.node_id = NodeId(0)
 
     def _start_over(self, reason: ResetReason) -> None:
         """Archive the data, and start as a new server that remembers its cluster and its id."""
         affiliation = self.affiliation.after(reason)
+        files = self.files.for_new_id()
         self.lose_disk()
+        self.files = files
         self.affiliation = affiliation
         self.start()
 
@@ -403,12 +420,14 @@ class SimServer(Process):
         self.store.copy_from(of.store)
         self.keys = of.keys
         self.affiliation = of.affiliation
+        self.files = evolve(of.files)
         self._applied_mark = of._applied_mark
 
     def roll_back(self, copy: SimServer) -> None:
         """Roll this stopped server's data back to an earlier copy."""
         self._snapshots.discard()
         self.take_copy(copy)
+        self.world.abstentions.exempt(self.node_id)
 
     def restore(self, backup: Snapshot) -> SkippedRange:
         """Restore a backup as `distinv restore` does. Return the skipped seqs and ids."""
@@ -581,6 +600,9 @@ class SimServer(Process):
             return
         if engine.joined_cluster:
             self.affiliation = self.affiliation.with_id(engine.joined_cluster, self.node_id)
+            self.files.save_abstention(engine)
+            if self.keeps_addresses:
+                self.files.save_addresses(engine, self.world.now)
         if engine.repair.damage and not self.is_spoiled:
             raise SafetyViolation(f"{self.name} gave up an intact store: {engine.repair.damage}")
         self._check(engine, now)

@@ -578,14 +578,18 @@ class Arrive(Fault):
     """A new server starts with an empty disk."""
 
     target: str
+    never_vote: bool = False
 
     def __str__(self) -> str:
+        if self.never_vote:
+            return f"{self.target} joins, and must not vote"
         return f"{self.target} joins"
 
     def inject(self, cluster: SimCluster) -> bool:
         servers = [server for server in cluster.servers_at(self.target) if not server.alive]
         for server in servers:
             cluster.world.note(server.name, "joins")
+            server.never_vote = self.never_vote and not cluster.plan.shared_log
             cluster.start(server)
         return bool(servers)
 

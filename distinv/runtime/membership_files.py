@@ -1,0 +1,102 @@
+"""Keeps a server's cluster, its removal and the others' addresses outside its journal."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeAlias
+
+from distinv.entry import NodeId
+from distinv.errors import StorageError
+from distinv.runtime.abstention_file import read_abstention, save_abstention
+from distinv.runtime.addresses_file import SavedAddresses, checksum, read_addresses, save_addresses
+from distinv.runtime.affiliation_file import save_affiliation
+from distinv.runtime.resources import KeepsStore, Plan, Resources
+from distinv.server.engine import Engine
+from distinv.server.peers.affiliation import Affiliation
+from distinv.transport.api import Address
+
+RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
+
+
+class MembershipFiles:
+    """The files of one engine. They are read once, and written whenever their content changes."""
+
+    def __init__(self, plan: Plan, resources: Resources, node: NodeId, address: Address) -> None:
+        self._plan = plan
+        self._resources = resources
+        self._node = node
+        self._place = checksum(f"{platform.node()} {plan.data_dir.absolute()} {address}")
+        discovery = plan.discovery_option or plan.discovery_name
+        beacon_port = plan.config.network.beacon_port
+        self._discovery = checksum(f"{discovery} {sorted(plan.servers)} {beacon_port}")
+        self._failures: set[str] = set()
+        self._addresses: SavedAddresses | None = None
+        self.abstains_since: int | None = None
+        """The saved value of `Abstention.since`."""
+        if isinstance(resources.storage, KeepsStore):
+            self.abstains_since = resources.storage.abstains_since.get(node)
+        elif not resources.inline and plan.log is None:
+            self.abstains_since = read_abstention(plan.data_dir, node)
+            self._addresses = read_addresses(plan.data_dir)
+
+    def hints(self) -> dict[NodeId, Address]:
+        if self._addresses is None:
+            return {}
+        return self._addresses.hints_for(self._place, self._discovery)
+
+    async def save(self, engine: Engine, run: RunInThread) -> None:
+        """Save any changes. A failure is logged once, and the next call tries again."""
+        if not engine.joined_cluster:
+            return
+        abstention = engine.node.abstention
+        since = abstention.since
+        if since is None:
+            abstention.is_saved = False  # The next removal must wait for a new file.
+        storage = self._resources.storage
+        if isinstance(storage, KeepsStore):
+            storage.abstains_since = {self._node: since}
+        elif not self._resources.inline and (writes := self._writes(engine)):
+            failures: list[str] = []
+            await run(partial(_try_each, writes, failures))
+            for failure in sorted(set(failures) - self._failures):
+                self._plan.observer_group.log(failure, "warning")
+            self._failures = set(failures)
+        # A failure counts too, because an operator must be able to remove a server with a bad disk.
+        abstention.is_saved = since is not None
+
+    def _writes(self, engine: Engine) -> list[Callable[[], None]]:
+        """Return a function for each outdated file."""
+        writes: list[Callable[[], None]] = []
+        affiliation = self._resources.affiliation.with_id(engine.joined_cluster, self._node)
+        if affiliation != self._resources.affiliation:
+            writes.append(partial(self._write_affiliation, affiliation))
+        since = engine.node.abstention.since
+        if since != self.abstains_since:
+            writes.append(partial(self._write_abstention, since))
+        addresses = SavedAddresses(self._place, self._discovery, engine.hints.refresh())
+        if addresses.servers and addresses != self._addresses:
+            writes.append(partial(self._write_addresses, addresses))
+        return writes
+
+    def _write_affiliation(self, affiliation: Affiliation) -> None:
+        save_affiliation(self._plan.data_dir, affiliation)
+        self._resources.affiliation = affiliation
+
+    def _write_abstention(self, since: int | None) -> None:
+        save_abstention(self._plan.data_dir, self._node, since)
+        self.abstains_since = since
+
+    def _write_addresses(self, addresses: SavedAddresses) -> None:
+        save_addresses(self._plan.data_dir, addresses)
+        self._addresses = addresses
+
+
+def _try_each(writes: list[Callable[[], None]], failures: list[str]) -> None:
+    for write in writes:
+        try:
+            write()
+        except StorageError as error:
+            # A full disk need not stop a server, whose journal has its space already.
+            failures.append(str(error))
