@@ -514,6 +514,12 @@ class Engine:
             return 0
         return self._announcer.server_list.cluster_of(node.leader)
 
+    @property
+    def membership_view(self) -> object:
+        """A value that changes when the driver may have a removal or new addresses to save."""
+        node = self.node
+        return node.voters, node.abstention.since, self._announcer.server_list.latest_list_at
+
     def reset_reason(self, now: int) -> ResetReason | None:
         """Return the reason why this server's data is obsolete, or None if it is not.
 

@@ -84,6 +84,7 @@ class StubEngine:
         self.gone: Dissolved | None = None
         self.due = monotonic_us() + FAR_US
         self.installing_snapshot = False
+        self.membership_view = ()
         self.has_output = True
         self.to_apply = 0
         self.is_idle_follower = False
@@ -219,6 +220,9 @@ class Bench:
         self.driver = Driver(self)  # type: ignore[arg-type]
         self.renewed: list[Dissolved] = []
         self.may_renew = anyio.Event()
+
+    async def remember_cluster(self, run: object) -> None:
+        pass
 
     async def renew(self, dissolved: Dissolved) -> None:
         self.renewed.append(dissolved)

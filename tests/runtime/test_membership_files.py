@@ -94,7 +94,7 @@ async def test_copy_that_lists_other_servers_ignores_its_hints(stopped, tmp_path
 
 async def votes(client):
     await anyio.sleep(LONG_ENOUGH_S)
-    return [row(server)[2] for server in (await client.cluster()).servers]
+    return [row(server)[2] for server in (await client.cluster()).servers if server.answered]
 
 
 @pytest.mark.parametrize("lost", ["nothing", "journal", "content"])
