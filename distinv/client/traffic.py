@@ -98,6 +98,8 @@ class Traffic:
         """Buffer for `take_notices`."""
         self._last_answer: tuple[int, int] | None = None
         """The id of the read that was answered last and the time, until they are credited."""
+        self._overtaking_read = 0
+        """The youngest answered read. Later responses do not explain an older command's delay."""
         self._credited_at = 0
         """Time at which `_credit_progress` last ran."""
         self._expected_at: int | None = None
@@ -173,13 +175,15 @@ class Traffic:
     def _credit_progress(self, now: int) -> None:
         """Restart the timers that the invariant covers, just before they are checked."""
         for server in self.router.table.all():
-            for transfer in self._endpoint.transfers_of(server.node):
+            incoming, outgoing = self._endpoint.transfers_of(server.node)
+            for transfer, after_call in (incoming, self._overtaking_read), (outgoing, 0):
                 if transfer.advanced_at > (server.heard_at or 0):
                     server.heard_at = transfer.advanced_at
                 if transfer.is_open:
                     self.polls.on_transfer(server.node, transfer.advanced_at)
                 if server.node == self.router.current and transfer.slow_at >= self._credited_at:
-                    self._restart_timeouts(transfer.slow_at, after_call=0)
+                    self.stream.on_link_progress(transfer.slow_at, after_call)
+                    self.reads.on_link_progress(transfer.slow_at, after_call=0)
                     self.history.on_link_progress(transfer.slow_at)
         self._credited_at = now
         if self.stream.held and self._is_pausing_in_transfer(now):
@@ -188,7 +192,9 @@ class Traffic:
             # Many responses of moderate size fill a slow line as one large response does.
             call, answered_at = self._last_answer
             self._last_answer = None
-            self._restart_timeouts(answered_at, after_call=call)
+            self._overtaking_read = max(self._overtaking_read, call)
+            self.stream.on_link_progress(answered_at, after_call=call)
+            self.reads.on_link_progress(answered_at, after_call=call)
 
     def _is_pausing_in_transfer(self, now: int) -> bool:
         """Return whether a large message has paused, but is still within its grace period."""
@@ -197,11 +203,6 @@ class Traffic:
         transfers = self._endpoint.transfers_of(self.router.current)
         pause_us = now - max(transfer.advanced_at for transfer in transfers)
         return self._timing.client_silence_us <= pause_us < self._allowed_silence_us()
-
-    def _restart_timeouts(self, progress_at: int, *, after_call: int) -> None:
-        """Count the timeouts of the calls that are younger than `after_call` from `progress_at`."""
-        self.stream.on_link_progress(progress_at, after_call)
-        self.reads.on_link_progress(progress_at, after_call)
 
     def is_receiving(self, now: int) -> bool:
         """Return whether a large message from the current server is still arriving."""
@@ -309,6 +310,7 @@ class Traffic:
         self.polls.resend(server)
 
     def rewind(self, now: int, *, pause: bool = False) -> None:
+        self._overtaking_read = 0
         self.history.restart()
         self.stream.rewind(now, pause=pause)
         self.reads.rewind()
@@ -316,6 +318,7 @@ class Traffic:
         self.closer.rewind(now)
 
     def silent(self, now: int) -> None:
+        self._overtaking_read = 0
         self.history.restart()
         self.stream.silent(now)
         self.reads.rewind()

@@ -15,21 +15,9 @@ ADDRESSES_FILE = "server-addresses"
 
 
 class SavedAddresses(msgspec.Struct, frozen=True):
-    place: int
-    """Checksum of the machine's name, the directory's path and the server's own address."""
     discovery: int
     """Checksum of the options that tell the server where to find the others."""
     servers: dict[NodeId, Address]
-
-    def hints_for(self, place: int, discovery: int) -> dict[NodeId, Address]:
-        """Return the addresses that a starting server may try.
-
-        A directory that is started elsewhere, and is also pointed at other servers, may be a copy
-        for a drill. Such a copy must not find the original cluster.
-        """
-        if place != self.place and discovery != self.discovery:
-            return {}
-        return self.servers
 
 
 def checksum(text: str) -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import platform
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeAlias
@@ -23,11 +22,10 @@ RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 class MembershipFiles:
     """The files of one engine. They are read once, and written whenever their content changes."""
 
-    def __init__(self, plan: Plan, resources: Resources, node: NodeId, address: Address) -> None:
+    def __init__(self, plan: Plan, resources: Resources, node: NodeId) -> None:
         self._plan = plan
         self._resources = resources
         self._node = node
-        self._place = checksum(f"{platform.node()} {plan.data_dir.absolute()} {address}")
         discovery = plan.discovery_option or plan.discovery_name
         beacon_port = plan.config.network.beacon_port
         self._discovery = checksum(f"{discovery} {sorted(plan.servers)} {beacon_port}")
@@ -42,9 +40,15 @@ class MembershipFiles:
             self._addresses = read_addresses(plan.data_dir)
 
     def hints(self) -> dict[NodeId, Address]:
-        if self._addresses is None:
+        """Return the saved addresses, if the server still has the list that led to them.
+
+        With another list, or with a search of the local network or of DNS, the directory may be a
+        copy for a drill. Such a copy must not find the original cluster.
+        """
+        has_list = bool(self._plan.servers) or self._plan.discovery_name == "static"
+        if not has_list or self._addresses is None or self._addresses.discovery != self._discovery:
             return {}
-        return self._addresses.hints_for(self._place, self._discovery)
+        return self._addresses.servers
 
     async def save(self, engine: Engine, run: RunInThread) -> None:
         """Save any changes. A failure is logged once, and the next call tries again."""
@@ -75,7 +79,7 @@ class MembershipFiles:
         since = engine.node.abstention.since
         if since != self.abstains_since:
             writes.append(partial(self._write_abstention, since))
-        addresses = SavedAddresses(self._place, self._discovery, engine.hints.refresh())
+        addresses = SavedAddresses(self._discovery, engine.hints.refresh())
         if addresses.servers and addresses != self._addresses:
             writes.append(partial(self._write_addresses, addresses))
         return writes

@@ -96,9 +96,7 @@ class RuntimeContext:
             read_log=resources.storage.read,
             scrub_log=resources.storage.scrub if isinstance(resources.storage, Journal) else None,
         )
-        self._files = MembershipFiles(
-            plan, resources, context.endpoint.self_id, self.transport.address
-        )
+        self._files = MembershipFiles(plan, resources, context.endpoint.self_id)
         start = Start(
             resources.recovered,
             monotonic_us(),

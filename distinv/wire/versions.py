@@ -29,6 +29,7 @@ class Since:
     # Features between two processes. Compare these with the peer's protocol.
     CLAIMS = 2  # Servers check `Request.claims`, and clients understand `permission_denied`.
     LIMITS_REPORTED = 2  # Beacons carry the shared limits.
+    BEACONS_SHOW_DATA = 7
     BUNDLES = 3  # `Requests` and `Replies`.
     CHECKS_REJECTIONS = 5  # A rejected snapshot starts a check, and does not condemn its sender.
     EXTENDED_WINDOW = 3  # A link accepts a larger window on long paths.

@@ -181,3 +181,14 @@ def test_silence_during_an_idle_watch_does_not_count_against_a_sale() -> None:
     succeed(world, world.submit(b"sale"))
     world.run_for(SECOND)
     assert (world.count(Query), world.count(Request)) == (1, 1)
+
+
+def test_slow_pages_do_not_hide_a_sale_that_the_server_leaves_unanswered() -> None:
+    world = SlowWorld()
+    world.servers[0].intercept = lambda server, peer, message: (
+        isinstance(message, Request) or answer_with_size(server, peer, message)
+    )
+    world.submit(b"sale", seconds=60)
+    for _ in range(5):
+        world.answer(world.query(b"22000"))
+    assert world.count(Request) > 1

@@ -33,7 +33,7 @@ def save_removal(path: Path, version: int) -> None:
 
 
 def save_hints(path: Path, version: int) -> None:
-    save_addresses(path.parent, SavedAddresses(0, 0, {NodeId(1): ("127.0.0.1", version)}))
+    save_addresses(path.parent, SavedAddresses(0, {NodeId(1): ("127.0.0.1", version)}))
 
 
 def save_keyring(path: Path, version: int) -> None:

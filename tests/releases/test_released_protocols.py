@@ -30,6 +30,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 
 UNRELEASED: set[str] = {
     "messages.Beacon.has_data",
+    "messages.ServerInfo.abstains",
     "messages.Servers.namesakes",
     "messages.StatusReply.namesakes",
     "outcomes.ReservationRow.memo",

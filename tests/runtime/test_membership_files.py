@@ -54,7 +54,7 @@ async def stopped(tmp_path):
     return cluster
 
 
-@pytest.mark.parametrize("change", [{}, {"listed": 9}, {"at": 7}])
+@pytest.mark.parametrize("change", [{}, {"at": 7}])
 async def test_hints_give_a_quorum_without_the_listed_server(stopped, tmp_path, change):
     (tmp_path / "node-1" / ADDRESSES_FILE).unlink()
     async with running(listing(stopped, 1), listing(stopped, 2, **change)) as servers:
@@ -87,6 +87,16 @@ async def test_copy_that_lists_other_servers_ignores_its_hints(stopped, tmp_path
     async with running(listing(stopped, 0), listing(stopped, 1)), listing(stopped, 5, 9) as copy:
         await anyio.sleep(LONG_ENOUGH_S)
         assert not copy.status().leader
+
+
+async def test_copy_that_searches_its_own_network_ignores_its_hints(tmp_path):
+    cluster = FileCluster(tmp_path)
+    async with running(*map(cluster.server, range(3))):
+        await eventually(lambda: read_addresses(tmp_path / "node-2"))
+    async with cluster.server(2) as copy:
+        await anyio.sleep(LONG_ENOUGH_S)
+        others = [each for each in copy.status().servers if each.node != copy.node_id]
+        assert [each.address for each in others] == [None, None]
 
 
 # --- votes ------------------------------------------------------------------------------------

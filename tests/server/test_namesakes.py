@@ -174,6 +174,17 @@ def test_followers_report_a_namesake_that_only_their_leader_reaches():
     assert [namesakes(server) for server in site.old] == [[]] * 3
 
 
+def test_leader_learns_of_a_namesake_that_lists_only_a_follower():
+    site = Site()
+    follower = next(each for each in site.old if not each.serves)
+    site.new.crash()
+    site.new.hears_broadcasts = False
+    site.new.start(targets=lambda: [follower.address])
+    site.connect()
+    site.run(20)
+    assert [namesakes(server) for server in site.old] == [["s9"]] * 3
+
+
 def test_replayed_datagrams_do_not_raise_the_alarm():
     site = Site()
     site.network.recorded = recorded = []

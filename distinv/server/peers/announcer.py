@@ -40,6 +40,7 @@ class Announcer:
         now: int,
     ) -> None:
         timing, limits = context.timing, context.limits
+        self._context = context
         self._node = context.node
         self._endpoint = context.endpoint
         self._client_handler = client_handler
@@ -136,8 +137,13 @@ class Announcer:
             pending_limits=node.limit_options.pending,
             mark=self._mark(),
             forked=forked,
-            has_data=node.has_client_data,
+            has_data=self._has_data(),
         )
+
+    def _has_data(self) -> bool:
+        if self._node.log_status() is None:
+            return self._node.has_client_data
+        return self._context.machine.has_client_data  # A relay always calls itself used.
 
     # --- other servers ------------------------------------------------------------------------
 
@@ -206,6 +212,9 @@ class Announcer:
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Log a duplicate cluster name once a minute, and notify the other cluster."""
         self._notify_foreign_server(incoming, now)
+        # Its leader tells all its servers. With data on both sides, this cannot dissolve either.
+        if beacon.leader_address is not None and beacon.has_data and self._node.has_client_data:
+            self._introduce(beacon.leader_address, incoming, now)
         if not self._alarms.allows(beacon.cluster_id, now):
             return
         self._log(

@@ -14,6 +14,7 @@ from distinv.server.context import Context
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming
 from distinv.wire.messages import Beacon, ClusterProbe, ClusterProbeReply, ServerInfo
+from distinv.wire.versions import Since
 
 _SILENT_BEACONS = 3
 """The number of beacon intervals after which a namesake counts as stopped."""
@@ -36,8 +37,9 @@ class Namesakes:
         """The other clusters by id, with the most recently announced one last."""
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """Probe the sender of another cluster's beacon, if it names a leader."""
-        if not beacon.leader:
+        """Probe the sender of another cluster's beacon, if it may have a leader and data."""
+        is_empty = beacon.newest_protocol >= Since.BEACONS_SHOW_DATA and not beacon.has_data
+        if is_empty or not beacon.leader:
             return
         context = self._context
         if may_dissolve(context.node):

@@ -1,0 +1,31 @@
+"""Two shared logs whose clusters have one name."""
+
+from __future__ import annotations
+
+import anyio
+import pytest
+import test_membership_files
+from support.file_cluster import FileCluster, running
+from support.polling import eventually
+from test_damaged_journal import MemoryLogService, driver
+from test_membership_files import LONG_ENOUGH_S, listing
+
+from distinv import InventoryClient
+
+anyio_backend = test_membership_files.anyio_backend
+
+
+@pytest.mark.anyio
+async def test_relay_reports_only_a_namesake_that_has_data(tmp_path):
+    cluster = FileCluster(tmp_path, None)
+    logs = [MemoryLogService(lambda: driver.calendar_us()).open for _ in range(2)]
+    async with running(listing(cluster, 0, 1, log=logs[0])) as (used,):
+        transport = cluster.network.open_transport
+        async with InventoryClient(
+            "shop", servers=["127.0.0.1:5000"], transport=transport
+        ) as client:
+            await client.put_item("MUG")
+        async with running(listing(cluster, 1, 0, log=logs[1])) as (empty,):
+            await eventually(lambda: empty.status().namesakes)
+            await anyio.sleep(2 * LONG_ENOUGH_S)
+            assert not used.status().namesakes
