@@ -76,6 +76,13 @@ def blocks(path: Path) -> list[Block]:
     ]
 
 
+@cache
+def guide(name: str) -> Any:
+    """Return the function with this name from the how-to guides."""
+    (block,) = [block for block in blocks(DOCS / "use/howto.md") if f"def {name}(" in block.text]
+    return block.execute()[name]
+
+
 def elect(factory: ElectionFactory) -> list[Outcome]:
     """Run an election plugin in the first three simulated clusters with at least three servers."""
     plans = ((seed, draw_plan(seed)) for seed in count())

@@ -7,17 +7,11 @@ from typing import Any
 
 import pytest
 from attrs import evolve
-from documents import DOCS, blocks
+from documents import guide
 
 from distinv import InsufficientStock, InventoryStore, ItemNotEmpty, StaleVersion, UnknownItem
 
 MONTH_US = 30 * 86_400_000_000
-
-
-def guide(name: str) -> Any:
-    """Return the function with this name from the how-to guides."""
-    (block,) = [each for each in blocks(DOCS / "use/howto.md") if f"def {name}(" in each.text]
-    return block.execute()[name]
 
 
 class Interrupted:
@@ -94,16 +88,20 @@ def test_rename_keeps_the_stock_and_the_fields_of_an_item(store: InventoryStore)
     assert store.available("PLAIN") == 3
 
 
-def test_shipment_is_dispatched_once_even_after_keys_expire(
+def test_shipment_moves_once_even_after_keys_expire(
     store: InventoryStore, now_us: list[int]
 ) -> None:
     dispatch = guide("dispatch")
-    dispatch(store, "ship-1", {"NEW": 2}, "main")
-    store.transfer({"NEW": 2}, "ship-1", "annex")
-    now_us[0] = MONTH_US
-    with pytest.raises(StaleVersion):
-        dispatch(store, "ship-1", {"NEW": 2}, "main")
+    arrive = guide("arrive")
+    store.put_location("to-annex", sellable=False)
+    for _ in range(2):
+        dispatch(store, "ship-1", {"NEW": 2}, "main", "annex", None)
+        arrive(store, "ship-1", {"NEW": 1}, "annex", None)
+        now_us[0] += MONTH_US
+    with pytest.raises(ValueError, match="already booked"):
+        dispatch(store, "ship-1", {"NEW": 1}, "main", "annex", None)
     assert store.level("NEW").on_hand == 3
+    assert store.level("NEW", "annex").on_hand == 1
 
 
 def test_reversed_sale_gives_the_allowance_back(store: InventoryStore) -> None:

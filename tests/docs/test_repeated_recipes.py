@@ -14,10 +14,10 @@ from pathlib import Path
 
 import anyio
 import pytest
-from documents import DOCS, blocks
+from documents import DOCS, guide
 from support.prepared_stores import copy_store
 
-from distinv import InventoryStore, StaleVersion, UnknownItem
+from distinv import InventoryStore, UnknownItem
 from distinv.api.backend import backend_of
 from distinv.methods.async_inventory import AsyncInventory
 
@@ -26,12 +26,6 @@ START_US = 1_800_000_000_000_000
 
 class Cancelled(BaseException):
     pass
-
-
-@cache
-def guide(name):
-    (block,) = [each for each in blocks(DOCS / "use/howto.md") if f"\ndef {name}(" in each.text]
-    return block.execute()[name]
 
 
 def program(name, inventory):
@@ -49,9 +43,14 @@ def async_till(store):
 
 
 def transit(store):
-    with suppress(StaleVersion):
-        guide("dispatch")(store, "truck", {"MUG": 4}, "main")
-    guide("arrive")(store, "truck", {"MUG": 2}, "till-7")
+    guide("dispatch")(store, "truck", {"MUG": 4}, "main", "till-7", None)
+    guide("arrive")(store, "truck", {"MUG": 2}, "till-7", None)
+
+
+def stock_on_order(store):
+    guide("place_order")(store, "PO-1", {"MUG": 5})
+    guide("deliver")(store, "PO-1", {"MUG": 3}, "main", None)
+    guide("deliver")(store, "PO-1", {"MUG": 4}, "main", None, part=2)
 
 
 def merge(store):
@@ -74,8 +73,8 @@ RECIPES = {
     "blocking-till": lambda store: program("blocking_till", store)("order", 2),
     "async-till": async_till,
     "expired-cart": lambda store: guide("commit_cart")(store, store.get_reservation(1)),
-    "offline-till": lambda store: guide("upload")(store),
     "transit": transit,
+    "stock-on-order": stock_on_order,
     "merge": merge,
     "allowance": lambda store: guide("buy")(store, "ada", "order", 1),
     "import-receive": importing("receive", "sku,quantity\nMUG,2\nCONSOLE,3\n"),
@@ -98,6 +97,8 @@ def opened_shop():
     store.put_item("MUG")
     store.put_item("CONSOLE")
     store.put_location("till-7", sellable=True)
+    store.put_location("to-till-7", sellable=False)
+    store.put_location("on-order", sellable=False)
     store.import_file("opening.csv", kind="receive", import_id="opening")
     store.receive({"MUG": 30})
     store.receive({"MUG": 20}, location="till-7")
