@@ -11,7 +11,7 @@ import json
 import logging
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, TextIO
 
@@ -24,6 +24,12 @@ from distinv.cli.problems import DONE
 
 _WORD_MAX = 16
 """Words up to this length are never split when a table column is wrapped."""
+
+
+class Amount(str):
+    """A number with its unit, which a table aligns like a number."""
+
+    __slots__ = ()
 
 
 class PrintFailed(OSError):
@@ -73,6 +79,15 @@ def say(*lines: object, to: TextIO | None = None) -> None:
     out = to or sys.stdout
     with printing():
         print(*[sanitize(line, out) for line in lines], sep="\n", file=out, flush=True)
+
+
+def say_aside(line: str) -> None:
+    """Print a remark to standard error, after the output so far. Its loss is not an error."""
+    with printing():
+        sys.stdout.flush()
+    if sys.stderr is not None:
+        with suppress(OSError):
+            say(line, to=sys.stderr)
 
 
 def show_lines(
@@ -143,11 +158,12 @@ def print_table(
 
 def _column(heading: str, values: Sequence[object]) -> _Column:
     present = [value for value in values if value is not None]
+    texts = [value for value in present if not isinstance(value, int | float | Amount)]
     return _Column(
         heading,
         [_cell(value) for value in values],
-        is_numeric=bool(present) and all(isinstance(value, int | float) for value in present),
-        is_prose=any(isinstance(value, str) and " " in str(value) for value in present),
+        is_numeric=bool(present) and not texts,
+        is_prose=any(isinstance(value, str) and " " in str(value) for value in texts),
     )
 
 

@@ -178,12 +178,12 @@ async def _put_location(options: argparse.Namespace, client: InventoryClient) ->
 
 def _reorder_point(options: argparse.Namespace) -> int:
     from distinv.api import calls
+    from distinv.model import Line
 
-    ops = [
-        calls.set_thresholds(sku, reorder_point=point)
-        for sku, point in map(_parse_point, options.point)
-    ]
-    return show_receipt(options, call(options, "execute", ops=ops))
+    points = [_parse_point(text) for text in options.point]
+    ops = [calls.set_thresholds(sku, reorder_point=point) for sku, point in points]
+    typed = [Line(sku, point) for sku, point in points if point is not None]
+    return show_receipt(options, call(options, "execute", typed=typed, ops=ops))
 
 
 def _parse_point(text: str) -> tuple[str, int | None]:

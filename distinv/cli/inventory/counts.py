@@ -143,7 +143,7 @@ def _record(options: argparse.Namespace) -> int:
 
 
 def _show(options: argparse.Namespace, found: Count) -> int:
-    return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found))
+    return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found), owner=found)
 
 
 def _title(found: Count) -> str:

@@ -12,13 +12,14 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.connection import with_client
+from distinv.cli.inventory.amounts import explain_lines, look_up_units
 from distinv.cli.inventory.common import parse_line
 from distinv.cli.inventory.tables import show_page, show_receipt
-from distinv.errors import DistinvError
+from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import Page
+    from distinv.model import Line, Page
 
 Handler = Callable[[argparse.Namespace], int]
 
@@ -47,11 +48,31 @@ def arguments_of(options: argparse.Namespace, method: str) -> dict[str, Any]:
     return {name: given[name] for name in parameters if given.get(name) is not None}
 
 
-def call(options: argparse.Namespace, method: str, **more: Any) -> Any:
-    """Connect, call a method with the options and `more` arguments, and return its result."""
+def call(
+    options: argparse.Namespace, method: str, *, typed: Sequence[Line] = (), **more: Any
+) -> Any:
+    """Connect, call a method with the options and `more` arguments, and return its result.
+
+    `typed` has the user's SKU=QUANTITY arguments, if the method does not take them as `lines`.
+    """
     arguments = arguments_of(options, method) | more
+    lines = arguments.get("lines", typed)
+
+    async def send(client: InventoryClient) -> Any:
+        try:
+            result = await getattr(client, method)(**arguments)
+        except (InsufficientStock, QuantityExceeded):
+            await look_up_units(options, client, lines)
+            explain_lines(options, lines)
+            raise
+        # A bare quantity does not name its item.
+        subject = arguments.get("sku") if isinstance(result, int) else result
+        await look_up_units(options, client, lines, subject)
+        explain_lines(options, lines)
+        return result
+
     try:
-        return with_client(options, lambda client: getattr(client, method)(**arguments))
+        return with_client(options, send)
     except DistinvError as error:
         for kind, advice in options.advice.items():
             if isinstance(error, kind):
@@ -59,12 +80,19 @@ def call(options: argparse.Namespace, method: str, **more: Any) -> Any:
         raise
 
 
+def rows_to_read(options: argparse.Namespace) -> int:
+    """Return one more than `--limit`, because only a further row proves that a list is cut."""
+    limit: int = options.limit
+    return limit + 1 if limit else sys.maxsize
+
+
 def read_pages(options: argparse.Namespace, method: str) -> Page[Any]:
-    """Return the last page of a paged method, with all rows up to `--limit` (0 means all)."""
+    """Return the last page of a paged method, with all rows up to `rows_to_read`."""
     from attrs import evolve
 
     arguments = arguments_of(options, method)
-    limit = arguments.pop("limit") or sys.maxsize
+    del arguments["limit"]
+    limit = rows_to_read(options)
 
     async def read(client: InventoryClient) -> Page[Any]:
         rows: list[Any] = []
@@ -75,6 +103,7 @@ def read_pages(options: argparse.Namespace, method: str) -> Page[Any]:
             rows += page.items
             after = page.next
             if after is None or len(rows) >= limit:
+                await look_up_units(options, client, rows)
                 return evolve(page, items=tuple(rows))
 
     return with_client(options, read)

@@ -8,17 +8,18 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from distinv.cli.connection import with_client, with_partitions
+from distinv.cli.inventory.amounts import amount_of, for_output, look_up_units, measured_item
 from distinv.cli.inventory.common import add_command, add_keep, add_limit, add_local, names
-from distinv.cli.inventory.handlers import arguments_of, lists, read_pages, sends
+from distinv.cli.inventory.handlers import arguments_of, lists, read_pages, rows_to_read, sends
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_page, show_receipt
 from distinv.cli.options import Commands, reads_file, utf8_path, whole
-from distinv.cli.output import say, show_lines
+from distinv.cli.output import say, say_aside, show_lines
 from distinv.cli.times import add_moment, seq_or_time, warn_of_years
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import Digest, Level
+    from distinv.model import Digest, Level, Receipt
 
 _LEDGER_COLUMNS = (
     "seq",
@@ -142,7 +143,10 @@ def _show_level(options: argparse.Namespace, level: Level) -> int:
 
 
 def _show_available(options: argparse.Namespace, units: int) -> int:
-    return show_lines(options, {"sku": options.sku, "available": units}, units)
+    item = measured_item(options, options.sku)
+    if item is not None and not sys.stdout.isatty():
+        say_aside(f"note: {item.sku}: available {amount_of(item, units)}")
+    return show_lines(options, {"sku": options.sku, "available": units}, for_output(item, units))
 
 
 def _show_sellable(options: argparse.Namespace, units: dict[str, int]) -> int:
@@ -161,7 +165,13 @@ def _levels(options: argparse.Namespace) -> int:
         raise InvalidRequest("each partition has its own seqs; give --at a date or a time")
     if not options.sku:
         return show_page(options, read_pages(options, "list_levels"), "levels", LEVEL_COLUMNS)
-    rows = with_client(options, lambda client: _named_levels(client, options))
+
+    async def read(client: InventoryClient) -> list[Level]:
+        levels = await _named_levels(client, options)
+        await look_up_units(options, client, levels)
+        return levels
+
+    rows = with_client(options, read)
     return show(options, {"levels": rows, "as_of": rows[0].as_of}, LEVEL_COLUMNS, rows)
 
 
@@ -185,7 +195,9 @@ def _ledger(options: argparse.Namespace) -> int:
         from distinv.runtime.maintenance.ledger_archive import read_ledger
 
         run_now(warn_of_years(options, None))
-        page = read_ledger(options.file, **arguments_of(options, "ledger"))
+        arguments = arguments_of(options, "ledger")
+        arguments["limit"] = rows_to_read(options)
+        page = read_ledger(options.file, **arguments)
     else:
         page = read_pages(options, "ledger")
     if page.archived_to:
@@ -200,7 +212,13 @@ def _ledger(options: argparse.Namespace) -> int:
 def _resolve(options: argparse.Namespace) -> int:
     if options.all:
         return _finish_orders(options)
-    found = with_client(options, lambda client: client.resolve(options.idempotency_key))
+
+    async def resolve(client: InventoryClient) -> Receipt | Exception | None:
+        outcome = await client.resolve(options.idempotency_key)
+        await look_up_units(options, client, outcome)
+        return outcome
+
+    found = with_client(options, resolve)
     if isinstance(found, Exception):
         raise found
     if found is not None:

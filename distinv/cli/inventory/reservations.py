@@ -18,7 +18,7 @@ from distinv.cli.inventory.common import (
     parse_line,
 )
 from distinv.cli.inventory.handlers import call, read_pages, sends
-from distinv.cli.inventory.tables import print_reservations, print_unapplied
+from distinv.cli.inventory.tables import print_reservations, print_unapplied, show_limited
 from distinv.cli.options import Commands, count, duration, row_count, whole
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
@@ -163,13 +163,15 @@ def _fulfill(options: argparse.Namespace) -> int:
 
     # Unlike `fulfill`, `execute` returns a receipt, which says what a count already contained.
     lines = [parse_line(text) for text in options.lines] or None
-    receipt = call(options, "execute", ops=[calls.fulfill(options.reservation, lines)])
+    receipt = call(
+        options, "execute", typed=lines or (), ops=[calls.fulfill(options.reservation, lines)]
+    )
     reservation = evolve(receipt.reservations[-1], replayed=receipt.replayed)
     if options.json:
         print_json(plain(reservation) | {"already_counted": receipt.already_counted})
     else:
         _show(options, reservation)
-        print_unapplied(receipt)
+        print_unapplied(options, receipt)
     return DONE
 
 
@@ -177,11 +179,7 @@ def _reservations(options: argparse.Namespace) -> int:
     if options.reservation is not None:
         return _show(options, call(options, "get_reservation"))
     page = read_pages(options, "list_reservations")
-    if options.json:
-        print_json({"reservations": page.items, "as_of": page.as_of})
-    else:
-        print_reservations(page.items)
-    return DONE
+    return show_limited(options, page, "reservations", partial(print_reservations, options))
 
 
 def _show(options: argparse.Namespace, reservation: Reservation) -> int:
@@ -190,5 +188,5 @@ def _show(options: argparse.Namespace, reservation: Reservation) -> int:
     else:
         if reservation.replayed:
             say("the idempotency key was already used; showing the existing reservation")
-        print_reservations([reservation])
+        print_reservations(options, [reservation])
     return DONE

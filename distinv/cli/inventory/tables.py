@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from distinv._util.times import format_time
-from distinv.cli.output import print_json, print_table, say
+from distinv.cli.inventory.amounts import for_output, measured_item, print_quantities
+from distinv.cli.output import print_json, say, say_aside
 from distinv.cli.problems import DONE
 
 if TYPE_CHECKING:
@@ -52,8 +53,12 @@ def show(
     rows: Sequence[object],
     *,
     title: str = "",
+    owner: object = None,
 ) -> int:
-    """Print `value` as JSON with `--json`, and otherwise a table of `rows`."""
+    """Print `value` as JSON with `--json`, and otherwise a table of `rows`.
+
+    If the rows are the lines of an `owner`, they have the units of its time.
+    """
     if options.json:
         print_json(value)
     else:
@@ -63,7 +68,8 @@ def show(
             if name not in _OPTIONAL_COLUMNS or any(getattr(row, name) for row in rows)
         ]
         cells = [[getattr(row, name) for name in columns] for row in rows]
-        print_table(columns, cells, title=title)
+        items = [measured_item(options, getattr(row, "sku", ""), owner or row) for row in rows]
+        print_quantities(columns, cells, items, title=title)
     return DONE
 
 
@@ -71,7 +77,24 @@ def show_page(
     options: argparse.Namespace, page: Page[Any], key: str, columns: Sequence[str]
 ) -> int:
     """Print a page as a table, or as a JSON object that has the rows under `key`."""
-    return show(options, {key: page.items, "as_of": page.as_of}, columns, page.items)
+    return show_limited(options, page, key, lambda rows: show(options, {}, columns, rows))
+
+
+def show_limited(
+    options: argparse.Namespace,
+    page: Page[Any],
+    key: str,
+    print_rows: Callable[[Sequence[Any]], object],
+) -> int:
+    """Print a page's rows up to `--limit`, and a notice on standard error if it has more."""
+    rows = page.items[: options.limit or None]
+    if not options.json:
+        print_rows(rows)
+    if len(rows) < len(page.items):
+        say_aside(f"distinv: there are more rows than the {len(rows)} shown; use --limit 0 for all")
+    if options.json:  # The object must be the last line, even if both streams are read as one.
+        print_json({key: rows, "as_of": page.as_of})
+    return DONE
 
 
 def show_receipt(options: argparse.Namespace, receipt: Receipt, *, may_undo: bool = False) -> int:
@@ -84,26 +107,31 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt, *, may_undo: boo
     if receipt.levels:
         show(options, {}, LEVEL_COLUMNS, receipt.levels)
     if receipt.reservations:
-        print_reservations(receipt.reservations)
-    print_unapplied(receipt, may_undo=may_undo)
+        print_reservations(options, receipt.reservations)
+    print_unapplied(options, receipt, may_undo=may_undo)
     return DONE
 
 
-def print_unapplied(receipt: Receipt, *, may_undo: bool = False) -> None:
+def print_unapplied(
+    options: argparse.Namespace, receipt: Receipt, *, may_undo: bool = False
+) -> None:
     """Explain the movements and the counted lines that did not change the stock."""
     why = "happened before the last count, so on_hand is unchanged"
     if may_undo:  # A reversed count can have such lines, and still change the stock.
         why = "is offset, so that on_hand is the last valid count plus the later movements"
     for line in receipt.already_counted:
-        say(f"already counted: {line.quantity:+} of {line.sku} at {line.location} {why}")
+        sign = "-" if line.quantity < 0 else "+"
+        moved = for_output(measured_item(options, line.sku), abs(line.quantity))
+        say(f"already counted: {sign}{moved} of {line.sku} at {line.location} {why}")
     for each in receipt.superseded:
+        counted = for_output(measured_item(options, each.sku), each.counted)
         say(
-            f"superseded: the count of {each.counted} for {each.sku} was skipped, because its "
+            f"superseded: the count of {counted} for {each.sku} was skipped, because its "
             "stock has been counted or set since"
         )
 
 
-def print_reservations(reservations: Sequence[Reservation]) -> None:
+def print_reservations(options: argparse.Namespace, reservations: Sequence[Reservation]) -> None:
     """Print a table with one row per reservation line.
 
     Once any units have been shipped, the table also shows how many, and how many are still open.
@@ -111,6 +139,7 @@ def print_reservations(reservations: Sequence[Reservation]) -> None:
     from distinv.api.till_claims import is_open_claim
 
     rows = []
+    items = []
     for each in reservations:
         shipped = {(line.sku, line.location): line.quantity for line in each.fulfilled}
         # A reservation that was fulfilled as a whole lists its units in both fields.
@@ -121,10 +150,14 @@ def print_reservations(reservations: Sequence[Reservation]) -> None:
             units = done + left, done, left if each.state in _OPEN_STATES else 0
             details = each.expires_at, each.reference, each.actor, each.version
             rows.append((each.id, each.state, *key, *units, *details))
+            sku, _ = key
+            items.append(measured_item(options, sku, each))
     hidden = () if any(each.fulfilled for each in reservations) else ("fulfilled", "open")
     shown = [at for at, name in enumerate(_RESERVATION_COLUMNS) if name not in hidden]
-    print_table(
-        [_RESERVATION_COLUMNS[at] for at in shown], [[row[at] for at in shown] for row in rows]
+    print_quantities(
+        [_RESERVATION_COLUMNS[at] for at in shown],
+        [[row[at] for at in shown] for row in rows],
+        items,
     )
     if any(map(is_open_claim, reservations)):
         say(_ABOUT_CLAIMS)

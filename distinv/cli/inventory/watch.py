@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from distinv.api.json_values import plain
 from distinv.cli.connection import with_client
+from distinv.cli.inventory.amounts import for_output, look_up_units, measured_item
 from distinv.cli.inventory.common import add_command
 from distinv.cli.options import Commands, background_tasks, row_count
 from distinv.cli.output import RunningTable, print_json
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from anyio import CancelScope
 
     from distinv.client.client import InventoryClient
-    from distinv.model import Change, ChangeLine, Progress
+    from distinv.model import Change, ChangeLine, Item, Progress
 
 _COLUMNS = {
     "at": "2026-01-31 08:00:00",
@@ -121,8 +122,12 @@ async def _print_changes(options: argparse.Namespace, client: InventoryClient) -
     async for change in watch:
         # The watch has started, so no change is missed after the header is printed.
         if print_change is None:
-            print_change = _print_object if options.json else partial(_add, RunningTable(_COLUMNS))
+            print_change = (
+                _print_object if options.json else partial(_add, options, RunningTable(_COLUMNS))
+            )
         is_change = isinstance(change, Change)
+        if sys.stdout.isatty():
+            await look_up_units(options, client, change)
         if is_change or options.progress:
             print_change(change)
         printed += is_change
@@ -135,7 +140,7 @@ def _print_object(change: Change | Progress) -> None:
     print_json({"kind": "progress"} | plain(change))
 
 
-def _add(table: RunningTable, change: Change | Progress) -> None:
+def _add(options: argparse.Namespace, table: RunningTable, change: Change | Progress) -> None:
     """Add the rows for one change to the table.
 
     Add a row for each ledger entry, and for each level that changed without a ledger entry. If no
@@ -155,19 +160,24 @@ def _add(table: RunningTable, change: Change | Progress) -> None:
         # `available` is only known for the state after the whole command.
         is_final = entry is last[key] and entry.on_hand_after == lines[key].on_hand
         numbers = entry.delta, entry.on_hand_after, lines[key].available if is_final else None
-        about = _about_level(change, lines[key])
-        table.add(entry.at, entry.seq, entry.kind, *key, *numbers, entry.reference, about)
+        item = measured_item(options, entry.sku, entry)
+        amounts = [for_output(item, number) for number in numbers]
+        about = _about_level(change, lines[key], item)
+        table.add(entry.at, entry.seq, entry.kind, *key, *amounts, entry.reference, about)
     for key, line in lines.items():
         if key not in last:
             numbers = line.delta, line.on_hand, line.available
-            table.add(*head, *key, *numbers, reference, _about_level(change, line))
+            item = measured_item(options, line.sku, change)
+            amounts = [for_output(item, number) for number in numbers]
+            table.add(*head, *key, *amounts, reference, _about_level(change, line, item))
     for each in () if change.lines else change.subjects:
         sku = each.sku if isinstance(each, Item | LowStock) else None
-        available = each.available if isinstance(each, LowStock) else None
-        table.add(*head, sku, None, None, None, available, reference, _about(each))
+        item = measured_item(options, sku or "", change)
+        available = for_output(item, each.available) if isinstance(each, LowStock) else None
+        table.add(*head, sku, None, None, None, available, reference, _about(each, item))
 
 
-def _about_level(change: Change, line: ChangeLine) -> str:
+def _about_level(change: Change, line: ChangeLine, item: Item | None) -> str:
     """Name a change's subjects, and the units of one level that have been shipped or wait."""
     from distinv.model import Reservation
 
@@ -176,13 +186,13 @@ def _about_level(change: Change, line: ChangeLine) -> str:
         parts.append(_about(subject))
         for each in subject.fulfilled if isinstance(subject, Reservation) else ():
             if (each.sku, each.location) == (line.sku, line.location):
-                parts.append(f"{each.quantity} fulfilled")
+                parts.append(f"{for_output(item, each.quantity)} fulfilled")
     if line.waiting:
-        parts.append(f"{line.waiting} waiting")
+        parts.append(f"{for_output(item, line.waiting)} waiting")
     return ", ".join(parts)
 
 
-def _about(subject: object) -> str:
+def _about(subject: object, item: Item | None = None) -> str:
     from distinv.model import Count, Item, Location, LowStock, Reservation
 
     match subject:
@@ -193,5 +203,7 @@ def _about(subject: object) -> str:
         case Item(name=name) | Location(name=name):
             return name
         case LowStock(reorder_point=point):
-            return "no reorder point" if point is None else f"reorder point {point}"
+            return (
+                "no reorder point" if point is None else f"reorder point {for_output(item, point)}"
+            )
     return ""
