@@ -422,9 +422,39 @@ def test_archived_history_is_rejected_where_it_is_needed(shop, report):
         with pytest.raises(InvalidRequest, match="choose a period that starts later"):
             report(since=since)
     rows = report(since=back.at, until=back.seq)
-    assert rows == [{"sku": "A", "opening": 6, "returned": 1, "closing": 7}]
+    assert rows == [{"sku": "A", "opening": 6, "returned": 1, "closing": 7, "unknown_entries": 1}]
     (row,) = report(since=back.seq)
-    assert row == {**rows[0], "unknown": 3, "closing": 10, "unknown_entries": 1}
+    assert row == {**rows[0], "unknown": 3, "closing": 10, "unknown_entries": 2}
+
+
+@pytest.mark.parametrize("dated_by", ["booking", "event"])
+@pytest.mark.parametrize("reason", [None, "found", "cancelled"])
+def test_reversal_of_an_archived_write_off_is_marked(shop, report, tmp_path, reason, dated_by):
+    shop.receive({"A": 10})
+    write_off = shop.ship({"A": 4}, reason="damaged")
+    shop.wait(1)
+    sale = shop.purchase({"A": 1})
+    shop.wait(1)
+    back = shop.reverse(write_off, {"A": 3}, reason=reason)
+    shop.reverse(sale, {"A": 1})
+    assert "unknown_entries" not in report(since=back.at, dated_by=dated_by)[0]
+    list(shop.archive(write_off.seq))
+    assert report(since=back.at, dated_by=dated_by)[0]["unknown_entries"] == 1
+    shop.export(tmp_path / "report.csv", what="report", since=back.at, dated_by=dated_by)
+    assert '"count_difference","closing","unknown_entries"' in (tmp_path / "report.csv").read_text()
+
+
+def test_undoing_the_reversal_of_an_archived_write_off_is_marked(shop, report):
+    shop.receive({"A": 10})
+    write_off = shop.ship({"A": 4}, reason="damaged")
+    shop.wait(1)
+    back = shop.reverse(write_off, {"A": 3})
+    undo = shop.reverse(back, {"A": 1})
+    list(shop.archive(write_off.seq))
+    assert report(since=undo.seq)[0]["unknown_entries"] == 1
+    assert report(since=back.seq)[0]["unknown_entries"] == 2
+    (row,) = report(since=back.at, dated_by="event")
+    assert (row["closing"], row["unknown_entries"]) == (8, 1)
 
 
 def test_refund_of_an_archived_sale_is_shown_although_it_moved_nothing(shop, report):

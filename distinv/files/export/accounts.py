@@ -14,6 +14,7 @@ from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import Balance
 from distinv.api.history.names import Kind
 from distinv.api.history.units import Measure, names_at
+from distinv.files.export.assumed_sales import ASSUMED
 
 
 class Column(IntEnum):
@@ -30,7 +31,7 @@ class Column(IntEnum):
     """The change of stock by reversals whose originals are archived or lost."""
     CLOSING = 8
     UNKNOWN_ENTRIES = 9
-    """The number of those reversals, which shows them even if they changed no stock."""
+    """The number of those reversals, including any that changed no stock or are `ASSUMED`."""
 
 
 _COLUMN_COUNT = len(Column)
@@ -83,6 +84,7 @@ class Accounts:
         """The name for each SKU and unit."""
         self._sums: defaultdict[Balance, list[int]] = defaultdict(_no_sums)
         """The change of stock in each `Column` but the closing one."""
+        self.has_unknown_cause = False
 
     def add_opening(self, balance: Balance, units: int) -> None:
         if units:
@@ -90,8 +92,12 @@ class Accounts:
 
     def add(self, balance: Balance, cause: str, units: int) -> None:
         sums = self._sums[balance]
+        if cause == ASSUMED:
+            sums[Column.UNKNOWN_ENTRIES] += 1
+            return
         sums[_COLUMN_OF_CAUSE[cause]] += units
         if cause == "unknown":
+            self.has_unknown_cause = True
             sums[Column.UNKNOWN_ENTRIES] += 1
 
     def used_balances(self) -> list[Balance]:

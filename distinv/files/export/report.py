@@ -28,6 +28,7 @@ from distinv.api.history.stock import Moment, earliest_time, seq_at
 from distinv.api.past_arguments import moment_of
 from distinv.errors import InvalidRequest
 from distinv.files.export.accounts import Accounts, Column, ItemNames, ReportRow
+from distinv.files.export.assumed_sales import AssumedSales
 from distinv.files.export.cancellations import count_cancellations_as_sales
 
 _ALL_TIME_US = 2**63
@@ -93,8 +94,9 @@ class StockReport:
 
     def _columns(self) -> list[Column]:
         columns = list(Column)
-        if not any(accounts.has_unknown_entries() for accounts in self._accounts):
+        if not any(accounts.has_unknown_cause for accounts in self._accounts):
             columns.remove(Column.UNKNOWN)
+        if not any(accounts.has_unknown_entries() for accounts in self._accounts):
             columns.remove(Column.UNKNOWN_ENTRIES)
         return columns
 
@@ -178,11 +180,13 @@ async def _read_movements(
     add: Callable[[PastCommand, list[Movement]], Awaitable[None]],
 ) -> MovementReader:
     reader = MovementReader(backend, after_seq)
+    assumed_sales = AssumedSales(backend, after_seq)
     async for commands in reading.command_pages(backend, after_seq, last_seq):
         for command in commands:
             names.follow(command)
             movements = await reader.read(command)
             await count_cancellations_as_sales(backend, command, movements)
+            await assumed_sales.mark(command, movements)
             await add(command, movements)
     await reader.close(last_seq)
     return reader
