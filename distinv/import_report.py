@@ -64,8 +64,9 @@ class ImportReport:
     totals: Mapping[str, Mapping[str, Decimal]] = field(factory=dict, hash=False)
     """By location and unit, the sum of a stock list's quantities, or else the net change."""
     doubts: tuple[Question, ...] = ()
-    """The columns and texts that the import did not understand, and so ignored. `notes` has their
-    texts too. The last answer of each confirms what the import did, and ends the doubt.
+    """The columns, dates and texts that could matter, but were not used. Each is also logged as a
+    warning, and `notes` has its text. The last answer confirms what the import did, and ends the
+    doubt.
     """
     outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and

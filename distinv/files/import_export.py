@@ -19,6 +19,7 @@ from distinv.files.booking.moved_stock import LEAVES_HISTORY, is_move, record_mo
 from distinv.files.checking.names import lacking_right
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
+from distinv.files.questions import explain
 from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
 from distinv.files.reading.opening import above_headings
@@ -80,6 +81,8 @@ async def _book(
     with closing(booking):
         await booking.prepare()
         await check_unused_times(backend, table, booking.pending_rows)
+        for doubt in table.doubts:  # Nobody may read the report of an unattended import.
+            LOGGER.warning("in %r, %s", str(path), explain([doubt]))
         changes = await job.preview.largest_changes(backend)
         moves_in = await is_move(backend, path, table)
         if moves_in and run.kind == "set":

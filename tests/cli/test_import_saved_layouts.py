@@ -355,7 +355,35 @@ def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store
     for _ in range(2):
         ran = run(SECOND_QUANTITY.format(5), options)
         assert (ran.status, ran.out.count(doubt["text"]), mugs(store)) == (0, 1, 105)
-        assert "--map Zorp=quantity" in ran.out
+        assert "--map Zorp=quantity" in ran.err
+    assert f"warning: {doubt['text']}" in run(SECOND_QUANTITY.format(5), f"{options} --json").err
+
+
+@pytest.mark.parametrize("answer", ["--dry-run", "--no-guess --map 'Deliver to='"])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("SKU,Qty\nMUG,1\n", "SKU,Qty,Deliver to\nMUG,2,north\n"),
+        ('{"SKU": "MUG", "Qty": 1}', '{"SKU": "MUG", "Qty": 2, "Deliver to": "north"}'),
+    ],
+)
+def test_run_that_books_confirms_no_new_column(run, old, new, answer):
+    job = "receive --remember acme" + (" --format jsonl" if "{" in old else "")
+    run(old, f"{job} --dry-run")
+    for _ in range(2):
+        ran = run(new, job)
+        assert (ran.status, "warning: column 'Deliver to'" in ran.err) == (0, True)
+    assert run(old, f"{job} --no-guess --dry-run").status == 0
+    assert run(new, f"{job} --no-guess").status == 2
+    assert run(new, f"{job} {answer}").status == 0
+    ran = run(new, f"{job} --no-guess")
+    assert (ran.status, "warning" in ran.err) == (0, False)
+
+
+def test_unused_date_under_confirmed_headings_warns_without_a_prompt(run):
+    run("SKU,Qty,Date\nMUG,1,\n", "receive", "y")
+    ran = run("SKU,Qty,Date\nMUG,2,2020-03-04\n", "receive", "q")
+    assert (ran.status, "--when Date=ignore" in ran.err) == (0, True)
 
 
 def test_dry_run_with_remember_confirms_first_and_later_doubts(run):

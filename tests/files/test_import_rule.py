@@ -8,6 +8,7 @@ import pytest
 from support.sweeps import sweep
 
 from distinv import AnswerNeeded, InventoryStore, Layout
+from distinv.files.reviewing import review
 from distinv.files.suggesting.topics import subject_of
 from distinv.files.words import vocabulary, words_for
 
@@ -162,14 +163,18 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
         ("set", "SKU,Stock,Last count / CUP,7,6"),
         ("set", "SKU,Stock,X / CUP,7,Harbour"),
         ("adjust", "SKU,Qty,X / CUP,7,Abgang"),
+        ("receive", "SKU,Qty,Packed / CUP,7,6"),
+        ("receive", "SKU,Qty,Delivery date / CUP,7,2020-03-04"),
+        ("orders", "Order,SKU,Qty,Order date / 1,CUP,7,2020-03-04 10:00"),
     ],
 )
-def test_doubt_is_reported_until_it_is_answered(run, kind, text):
+def test_doubt_is_reported_until_it_is_answered(run, kind, text, caplog):
     report, stock = run(kind, text)
     (doubt,) = report.doubts
     assert doubt.subject == table(text)[0][-1]
     assert doubt.text in report.notes
     assert run(kind, text, layout=report.layout)[0].doubts == (doubt,)
+    assert caplog.text.count(doubt.text) == 2
     confirmed, confirmed_stock = run(kind, text, **doubt.answers[-1].options)
     assert confirmed_stock == stock
     assert run(kind, text, layout=confirmed.layout)[0].doubts == ()
@@ -235,10 +240,53 @@ def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
         ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6"),
     ],
 )
-def test_recognized_column_gets_no_doubt_whose_confirmation_would_end_its_checks(run, kind, text):
+def test_confirming_the_doubt_about_a_recognized_column_keeps_it_a_guess(run, kind, text):
     report, _ = run(kind, text)
-    assert report.doubts == ()
-    assert f"{table(text)[0][-1]!r} differs" in " ".join(report.notes)
+    (doubt,) = report.doubts
+    assert f"{table(text)[0][-1]!r} differs" in doubt.text
+    layout = review.confirmed(report).layout
+    for _ in range(2):
+        report, _ = run(kind, text, layout=Layout.from_toml(layout.to_toml()))
+        layout = report.layout
+        assert report.doubts == ()
+        assert layout.is_guess(f"columns.{doubt.subject}")
+
+
+def test_unknown_status_on_every_line_is_a_doubt(run):
+    text = "SKU,Qty,Status / CUP,7,Zorp"
+    (doubt,) = run("receive", text)[0].doubts
+    read, ignore = doubt.answers
+    assert run("receive", text, **read.options, statuses={"Zorp": "skip"})[1] == {}
+    assert run("receive", text, **ignore.options)[0].doubts == ()
+
+
+def test_unused_date_is_a_doubt_that_does_not_stop_an_import_without_guesses(run):
+    text = "Order,Order date,SKU,Qty / 1,03/04/2020,CUP,7"
+    layout = run("orders", text)[0].layout
+    report, stock = run("orders", text, layout=layout, guess=False)
+    assert (len(report.doubts), stock) == (1, {"CUP": 43})
+    assert review.confirmed(report).layout.times == {}  # A later count must still be noticed.
+    for answer in report.doubts[0].answers:
+        assert run("orders", text, **answer.options)[0].doubts == ()
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("receive", "SKU,Qty,Best before / CUP,7,2020-03-04"),
+        ("orders", "Order,SKU,Qty,Ship by / 1,CUP,7,2099-03-04"),
+    ],
+)
+def test_date_of_something_else_is_no_doubt(run, kind, text):
+    assert run(kind, text)[0].doubts == ()
+
+
+@pytest.mark.parametrize("heading", ["detailed-disposition", "Disposition"])
+@pytest.mark.parametrize("verdict", ["DEFECTIVE", "CUSTOMER_DAMAGED", "EXPIRED", "Unsellable"])
+def test_disposition_of_returns_stops_only_for_unsellable_goods(run, heading, verdict):
+    sound = f"sku,quantity,{heading} / CUP,3,SELLABLE / PAN,1,Return to stock / PAN,2,Restock"
+    assert run("receive", sound)[1] == {"CUP": 53, "PAN": 53}
+    assert question_of(run, "receive", f"{sound} / JUG,4,{verdict}").subject == heading
 
 
 @pytest.mark.parametrize("remark", ["No back orders,", "Invoice to follow,", "Note:,fragile"])

@@ -70,7 +70,9 @@ def shop(tmp_path):
 
 @pytest.fixture
 def warnings(caplog):
-    return lambda: [record for record in caplog.records if record.name == "distinv.files.timing"]
+    """Return the logged warnings that a time in a column or a title may change the stock."""
+    phrases = ("since the time in", "could not be checked")
+    return lambda: [text for text in caplog.messages if any(part in text for part in phrases)]
 
 
 @every_kind

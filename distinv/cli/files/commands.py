@@ -331,6 +331,8 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
         if options.json:
             print_json({"error": describe(asking(*questions))})
         return exit_status(error)
+    for doubt in report.doubts:
+        say(*lines_of([doubt], "warning: "), to=sys.stderr)
     if report.unconfirmed and not options.remember:
         say(
             f"warning: guessed the roles of {some_names(report.unconfirmed)}. "

@@ -11,6 +11,7 @@ from distinv.cli.files.column_table import ColumnTable
 from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.doubts import stays_checked
 from distinv.files.questions import QUESTIONS_SHOWN, answer
 from distinv.files.reviewing.review import LayoutReview
 from distinv.import_report import ImportReport
@@ -98,8 +99,8 @@ class Dialog:
 
     def _needs_answer(self) -> bool:
         """Return whether the import has a doubt, or would stop at a question that has answers."""
-        if self._attempt.doubts:
-            return True
+        if not all(map(stays_checked, self._attempt.doubts)):
+            return True  # The other doubts only warn, so that a script at a terminal never waits.
         if self._review.sheet_question:
             return True  # The person may be importing each sheet in turn.
         if self._attempt.report is not None and not self._blocking_lines():

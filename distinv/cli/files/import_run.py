@@ -19,6 +19,8 @@ from distinv.cli.files.remembering import NextFile, Remembered
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
+from distinv.files.doubts import new_columns, with_new_columns
+from distinv.files.reviewing.comparing import roles_in
 from distinv.files.reviewing.review import LayoutReview, combined, confirmed
 from distinv.files.reviewing.saved_layouts import SavedLayouts, config_folder, save_layout
 from distinv.import_report import ImportReport
@@ -47,12 +49,15 @@ def _run(options: argparse.Namespace, given: dict[str, Any], *, may_ask: bool) -
     remembered = Remembered(options.remember, given["kind"])
     saved = None if options.layout else remembered.load()  # An explicit layout replaces it.
     if saved is None:
+        explicit = Layout.load(options.layout) if options.layout else None
+        if explicit is not None:
+            given = given | {"layout": explicit}  # A pipe can be read only once.
         result = _import_first(options, given, remembered, may_ask=may_ask)
-        _save(_to_remember(options, result.report), remembered.path)
+        _save(_to_remember(options, result.report, explicit), remembered.path)
         remembered.mark(is_confirmed=result.is_confirmed)
         return result.report
     report = _import_remembered(options, given, remembered, saved)
-    to_save = _to_remember(options, report)
+    to_save = _to_remember(options, report, saved)
     if to_save.layout != saved:
         _save(to_save, remembered.path)
     return report
@@ -63,9 +68,24 @@ def _is_check(options: argparse.Namespace) -> bool:
     return options.dry_run and not options.map and not options.status
 
 
-def _to_remember(options: argparse.Namespace, report: ImportReport) -> ImportReport:
-    """Return the report whose layout is saved. A check prints the doubts for the last time."""
-    return confirmed(report) if _is_check(options) else report
+def _to_remember(
+    options: argparse.Namespace, report: ImportReport, earlier: Layout | None
+) -> ImportReport:
+    """Return the report whose layout is saved. A check prints the doubts for the last time.
+
+    A run that books confirms no column that is new since the `earlier` layout. Its guess is still
+    saved, so that later files are read alike.
+    """
+    if _is_check(options):
+        return confirmed(report)
+    if options.dry_run or earlier is None:
+        return report
+    assert report.layout is not None
+    unconfirmed = new_columns(earlier)
+    roles = {label: role for label, role in earlier.columns.items() if label not in unconfirmed}
+    known = roles_in(report.layout, roles)
+    new = [label for label in report.layout.columns if label not in known]
+    return evolve(report, layout=with_new_columns(report.layout, new))
 
 
 def _import_first(
@@ -194,7 +214,7 @@ def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportRep
         return False
 
     activity = "checking" if arguments["dry_run"] else "importing"
-    # The library's warning about guesses gives advice for Python programs.
+    # The library's warnings about guesses and doubts give advice for Python programs.
     logger = logging.getLogger("distinv.files")
     logger.addFilter(mute)
     try:

@@ -52,13 +52,8 @@ def _show_totals(preview: ImportReport) -> None:
 
 def show_details(report: ImportReport) -> None:
     """Print all but the summary. A dry run shows more, because it is there to be checked."""
-    from distinv.cli.files.questions import lines_of
-    from distinv.files.reviewing.review import notes_without
-
-    for note in notes_without(report.doubts, report):
+    for note in report.notes:
         say(f"note: {note}")
-    for doubt in report.doubts:
-        say(*lines_of([doubt], "note: "))
     if report.dry_run:
         _show_mapped_columns(report)
     if report.unused_columns:

@@ -11,6 +11,7 @@ from attrs import evolve, frozen
 from distinv._util.messages import Message, join_messages
 from distinv.api.arguments import time_us_of
 from distinv.errors import InvalidRequest
+from distinv.files.doubts import acknowledgements
 from distinv.files.parsing.cells import check_separator
 from distinv.files.reading.columns import (
     SEVERAL,
@@ -168,7 +169,7 @@ def with_origins(layout: Layout, options: ReadingOptions, given: Layout | None) 
     if "in_units" in layout.decided:  # This option is not among those for reading.
         answered.add("in_units")
     earlier = given.entries() if given else {}
-    decided = []
+    decided = acknowledgements(given) if given else []
     guessed = {}
     for entry, value in layout.entries().items():
         if entry in answered:

@@ -67,7 +67,7 @@ class Table:
     notes: list[str] = field(factory=list)
     """Notes for the import report on how the file was read."""
     doubts: list[Question] = field(factory=list)
-    """Questions about unrecognized columns and texts. They do not stop the import."""
+    """Questions about unused columns, dates and texts. They do not stop the import."""
     title_doubts: list[Question] = field(factory=list)
     """The doubts about the sheet's name, with which every reading starts."""
     digest: str = ""

@@ -11,8 +11,9 @@ from attrs import define, evolve, field
 
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
+from distinv.files.doubts import new_columns, with_new_columns
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import Columns
+from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import EMPTY, SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX
@@ -166,6 +167,8 @@ class CheckedTable(WatchedTable):
         found = weigh(self._evidence, self)
         self.doubts += found.doubts
         super()._finish([*self._key_questions(), *found.questions, *questions])
+        if not self.options.guess and (new := self._new_columns_in_file()):
+            raise asking(*[self._confirmation(label, self.layout.columns[label]) for label in new])
         # A layout may be meant to skip all the lines of some files.
         if not self._has_skipped and not self._has_only_a_remark():
             self._check_usable_rows()
@@ -173,6 +176,18 @@ class CheckedTable(WatchedTable):
             self._default_location.check()
         self._doubt_guessed_unit()
         self._warn_of_borrowed_decimal()
+
+    def _new_columns_in_file(self) -> list[str]:
+        """Return the file's columns that only an unattended import has put into the layout."""
+        if not self.heading_line and not self.is_json:
+            return []  # The headings are those of the layout.
+        return list(positions_of(new_columns(self.layout), self.headings))
+
+    def used_layout(self, in_units: bool | None) -> Layout:
+        """Keep a new column unconfirmed if this file lacks it, since no preview can show it."""
+        present = self._new_columns_in_file()
+        absent = [label for label in new_columns(self.layout) if label not in present]
+        return with_new_columns(super().used_layout(in_units), absent)
 
     def _check_usable_rows(self) -> None:
         """Stop a broken export, but not a day of orders with only fees or custom items.

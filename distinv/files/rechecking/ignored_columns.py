@@ -12,6 +12,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from distinv._util.messages import Message
+from distinv.files.doubts import UNUSED_COLUMN, is_acknowledged, stays_checked
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table
@@ -70,7 +71,9 @@ def weigh(evidence: Evidence, table: Table) -> Findings:
     found = evidence.findings()
     weighed = Findings()
     for doubt in found.doubts:
-        if not table.has_handwritten_layout or _is_guess(doubt.subject, table.layout):
+        if stays_checked(doubt):
+            _doubt_or_note(doubt, weighed, table)
+        elif not table.has_handwritten_layout or _is_guess(doubt.subject, table.layout):
             weighed.doubts.append(doubt)
     for question in found.questions:
         if _must_ask(question, evidence, table):
@@ -79,12 +82,21 @@ def weigh(evidence: Evidence, table: Table) -> Findings:
         note: str = Message("{doubt}, but the layout ignores it", doubt=question.text)
         if question.kind == "competing_columns":
             note = question.text  # This names two columns, of which the layout reads one.
-        table.notes.append(note)
+        _doubt_or_note(evolve(question, kind=UNUSED_COLUMN, text=note), weighed, table)
     return weighed
 
 
+def _doubt_or_note(doubt: Question, weighed: Findings, table: Table) -> None:
+    """Keep the doubt about a recognized column, or only its text if a person has accepted it."""
+    is_written = table.has_handwritten_layout and not _is_guess(doubt.subject, table.layout)
+    if is_written or is_acknowledged(doubt.subject, table.layout):
+        table.notes.append(doubt.text)
+    else:
+        weighed.doubts.append(doubt)
+
+
 def _must_ask(question: Question, evidence: Evidence, table: Table) -> bool:
-    """Return whether a contradiction stops the import, instead of becoming a note."""
+    """Return whether a contradiction stops the import, instead of becoming a doubt."""
     offered: dict[str, str] = question.answers[0].options.get("columns", {})
     # A question between two columns has their role as its subject, and offers the unread first.
     heading = next(iter(offered)) if question.kind == "competing_columns" else question.subject

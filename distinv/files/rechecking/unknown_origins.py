@@ -2,7 +2,7 @@
 
 That release saved `ignore` both when a person chose it and when the column was harmless in the
 first file, such as a `Damaged` that was all 0. A question stops a job that may be right, so the
-import asks only if wrong stock is the likelier case. Any other doubt becomes a note.
+import asks only if wrong stock is the likelier case. Otherwise, it reports a doubt.
 """
 
 from __future__ import annotations

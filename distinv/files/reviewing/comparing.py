@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
+from distinv.files.doubts import acknowledgements
 from distinv.files.reading.columns import positions_of
 from distinv.layout import IGNORE, Layout
 
@@ -120,7 +121,7 @@ def carried_over(saved: Layout, suggested: Layout, kept_roles: Mapping[str, str]
 
     guessed = {entry: value for entry, value in suggested.guessed.items() if entry not in entries}
     guessed |= {entry: value for entry, value in saved.guessed.items() if entry in entries}
-    decided = {*suggested.decided, *entries.intersection(saved.decided)}
+    decided = {*suggested.decided, *entries.intersection(saved.decided), *acknowledgements(saved)}
     rules = [rule for rule in saved.skip if set(rule.headings) <= suggested.columns.keys()]
     rules += [rule for rule in suggested.skip if rule not in rules]
     return evolve(

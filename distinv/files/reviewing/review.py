@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, fields_dict
 
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.doubts import acknowledgement_of, stays_checked
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
@@ -51,6 +52,9 @@ def confirmed(report: ImportReport) -> ImportReport:
     assert report.layout is not None
     layout = report.layout
     for doubt in report.doubts:
+        if stays_checked(doubt):
+            layout = layout.with_decisions([acknowledgement_of(doubt.subject)])
+            continue
         answered = overridden(layout, ReadingOptions(**doubt.answers[-1].options), amount="")
         layout = evolve(answered, scans=layout.scans)
     return evolve(report, layout=layout, doubts=(), notes=notes_without(report.doubts, report))

@@ -13,8 +13,9 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Any
 
-from attrs import Factory, define
+from attrs import Factory, define, evolve
 
+from distinv.files.doubts import UNUSED_COLUMN
 from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import is_negative
@@ -99,10 +100,8 @@ class Evidence:
                 found.questions.append(question)
             elif doubt := self._doubt(column):
                 if column.subject or status_doubts.is_headed_as_status(column):
-                    # Confirming a doubt would end the checks of this column in later files.
-                    self._table.notes.append(doubt.text)
-                else:
-                    found.doubts.append(doubt)
+                    doubt = evolve(doubt, kind=UNUSED_COLUMN)
+                found.doubts.append(doubt)
         if location_columns:  # One answer settles them all.
             found.questions.insert(0, location_doubts.ask_per_location(location_columns, file))
         return found

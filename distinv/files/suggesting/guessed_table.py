@@ -9,12 +9,13 @@ from typing import Any
 
 from attrs import define, evolve, field
 
-from distinv._util.messages import Message, term
+from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
+from distinv.files.doubts import UNUSED_COLUMN
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
-from distinv.files.reading.columns import Columns, positions_of
+from distinv.files.reading.columns import Columns, ignore, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.row_reader import RowReader
@@ -292,17 +293,8 @@ class GuessedTable(WatchedTable):
         unknown = [word for word in words if not meaning_of(word) and not direction_of(word)]
         if unknown:
             note = Message("the unknown status {status!r:.60} skips no lines", status=unknown[0])
-            self.notes.append(note)
-
-    def _confirmation(self, label: str, role: str) -> Question:
-        """Ask a user who has turned guessing off for a column's role. The guess comes first."""
-        answers = self.new_column(label).answers
-        if role != IGNORE:
-            text = Message("read it as the {role}", role=term(role))
-            guess = answer(text, columns={label: role})
-            answers = (guess, *[other for other in answers if other != guess])
-        text = Message("the role of column {label!r:.60} is a guess", label=label)
-        return Question("column", label, text, answers)
+            read = answer(Message("read it as a status"), columns={label: "status"})
+            self.doubts.append(Question(UNUSED_COLUMN, label, note, (read, ignore(label))))
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
         """Read the whole file for a likelier column of SKUs. Return its heading, or else "".

@@ -7,11 +7,14 @@ from typing import Any
 
 from attrs import Factory, define, field
 
+from distinv._util.messages import Message, term
+from distinv.files.questions import answer
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.suggesting.subheadings import Subheadings
+from distinv.layout import IGNORE
 from distinv.model import Question
 
 
@@ -48,6 +51,16 @@ class WatchedTable(Table):
     def _doubting(self, reader: RowReader) -> RowReader:
         """Return a reader whose unused columns are those that nobody chose to ignore."""
         return reader
+
+    def _confirmation(self, label: str, role: str) -> Question:
+        """Ask a user who has turned guessing off for a column's role. The guess comes first."""
+        answers = self.new_column(label).answers
+        if role != IGNORE:
+            text = Message("read it as the {role}", role=term(role))
+            guess = answer(text, columns={label: role})
+            answers = (guess, *[other for other in answers if other != guess])
+        text = Message("the role of column {label!r:.60} is a guess", label=label)
+        return Question("column", label, text, answers)
 
     def _finish(self, questions: Sequence[Question]) -> None:
         self.doubts += self._subheadings.doubts()

@@ -1,9 +1,10 @@
-"""Ask or warn about a file's unused times, if using them would change the stock.
+"""Ask or warn about a file's unused times.
 
 No heading proves what a date means, so the import never uses one on its own. It asks only if the
 inventory's figures suggest that booking the lines as of now is wrong. In doubt it warns, because a
 question would stop a nightly job that is right. The question stops the import only if the heading
 is known as the time of a movement or a count. Otherwise, it becomes one of the report's doubts.
+Such a known heading is a doubt even if the stock is right, because reports by event date need it.
 
 For a sheet, the import asks if most figures of the changed levels equal the books at their time.
 For dates under a week old, it is enough that more figures equal those books than the present ones.
@@ -29,6 +30,7 @@ from distinv._util.messages import Message
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.files.doubts import UNUSED_TIME, is_acknowledged
 from distinv.files.questions import asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
@@ -50,6 +52,8 @@ _UNTIMED_ROLES = (IGNORE, "date", "occurred_at")
 """A `date` only tells receipts apart, and a `set` row drops its `occurred_at` unless it counts."""
 _FEED_ROWS_MAX = 2_000
 """A longer stock feed gets a warning without a check, which would double the cost of its import."""
+_SAMPLED_TIMES = 1_000
+"""The answers to a doubt come from this many cells, so that the file is not read once more."""
 
 
 class _Finding(NamedTuple):
@@ -62,7 +66,7 @@ class _Finding(NamedTuple):
 async def check_unused_times(
     backend: Backend, table: Table, pending_rows: Callable[[], Iterable[ImportRow]]
 ) -> None:
-    """Raise AnswerNeeded, or add a note. `pending_rows` yields the rows that are to be booked."""
+    """Raise AnswerNeeded, or add doubts. `pending_rows` yields the rows that are to be booked."""
     columns = await backend.run_blocking(partial(_unanswered_columns, table))
     if columns is None:
         return
@@ -80,6 +84,49 @@ async def check_unused_times(
         await _check_title(backend, table, check)
     elif columns:
         await _check_movements(backend, table, columns, MovementCheck(backend, undated_rows))
+    await backend.run_blocking(partial(_doubt_recognized_dates, table, columns, backend.clock_us()))
+
+
+def _doubt_recognized_dates(table: Table, columns: list[TimeColumn], now_us: int) -> None:
+    """Add one doubt for all the columns that seem to date the lines, and have no doubt yet."""
+    if any(is_acknowledged(column.label, table.layout) for column in columns):
+        return
+    doubted = {doubt.subject for doubt in table.doubts}
+    unused = [
+        column for column in columns if column.label not in doubted and _dates_lines(column, now_us)
+    ]
+    if not unused:
+        return
+    text = Message(
+        "the dates under {labels:.200} are not used, so reports show these lines on the day of "
+        "the import",
+        labels=", ".join([repr(column.label) for column in unused]),
+    )
+    table.doubts.append(_as_one([_doubt_about(column, text) for column in unused]))
+
+
+def _dates_lines(column: TimeColumn, now_us: int) -> bool:
+    """Return whether a column is recognized as the time of the lines, and could be used."""
+    if not _names_time_of_lines(column.label, column.table) or not _is_worth_asking(column):
+        return False
+    if not _may_date_count(column) and not words_for("time_plain").matches(column.label):
+        return False  # In a list of products, `Created at` does not date the stock.
+    written = _first_times(column)
+    readings = [LineTimes(written, order) for order in written.spelling().orders]
+    return not all(times.are_mostly_after(now_us + DAY_US) for times in readings)
+
+
+def _first_times(column: TimeColumn) -> WrittenTimes:
+    filled = (cell for _, cell in column.cells() if cell.strip())
+    return WrittenTimes(enumerate(islice(filled, _SAMPLED_TIMES)))
+
+
+def _doubt_about(column: TimeColumn, text: Message) -> Question:
+    """Offer to use or ignore a column. Times without a day can only be ignored."""
+    spelling = _first_times(column).spelling()
+    orders = [] if column.day_place is None else list(spelling.orders)
+    answers = answers_for(column.label, orders, has_clock=spelling.has_clock)
+    return Question(UNUSED_TIME, column.label, text, answers)
 
 
 def _unanswered_columns(table: Table) -> list[TimeColumn] | None:
@@ -131,7 +178,7 @@ async def _check_feed(
     """
     first_rows = await backend.run_blocking(lambda: list(islice(rows(), _FEED_ROWS_MAX + 1)))
     if len(first_rows) > _FEED_ROWS_MAX:
-        _warn(table, _unchecked(columns[0]))
+        await backend.run_blocking(partial(_warn_unchecked, columns[0]))
         return
     check = SheetCheck(backend, lambda: first_rows, is_brief=True)
     await _check_sheet(backend, table, columns, check, may_ask=False)
@@ -169,7 +216,7 @@ async def _check_sheet(
     findings = await _findings(backend, columns, check)
     await backend.run_blocking(partial(_ask_or_warn, table, findings, may_ask=may_ask))
     if check.is_incomplete and not any(finding.doubt for finding in findings):
-        _warn(table, _unchecked(columns[0]))
+        await backend.run_blocking(partial(_warn_unchecked, columns[0]))
 
 
 async def _check_movements(
@@ -178,7 +225,7 @@ async def _check_movements(
     """Ask or warn if a count may already contain the lines, whose goods would then move twice."""
     has_counts = await check.prepare()
     if has_counts is None:
-        _warn(table, _unchecked(columns[0]))
+        await backend.run_blocking(partial(_warn_unchecked, columns[0]))
         return
     if has_counts:
         findings = await _findings(backend, columns, check)
@@ -250,7 +297,7 @@ def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> No
         if doubt is None:
             continue
         cause = _cause(column, doubt.row)
-        causes.append(cause)
+        causes.append((column, cause))
         if may_ask and doubt.is_serious and _is_worth_asking(column):
             has_clock = WrittenTimes(column.cells()).spelling().has_clock
             answers = answers_for(column.label, orders, has_clock=has_clock)
@@ -261,10 +308,9 @@ def _ask_or_warn(table: Table, findings: list[_Finding], *, may_ask: bool) -> No
         raise asking(_as_one(known + unknown))
     if unknown:
         table.doubts.append(_as_one(unknown))
-        _log(unknown[0].text)
         return
-    for cause in causes:
-        _warn(table, Message("{cause}. The column is not used, so check that stock", cause=cause))
+    for column, cause in causes:
+        _warn(column, Message("{cause}. The column is not used, so check that stock", cause=cause))
 
 
 def _names_time_of_lines(heading: str, table: Table) -> bool:
@@ -299,11 +345,13 @@ def _is_worth_asking(column: TimeColumn) -> bool:
     Times without a day cannot date a line, so no answer would help. An `ignore` that was only
     guessed is not a person's answer.
     """
-    if column.day_place is None:
-        return False
+    return column.day_place is not None and not _is_ignored_by_choice(column)
+
+
+def _is_ignored_by_choice(column: TimeColumn) -> bool:
     layout = column.table.used_layout(None)
     is_ignored = layout.columns.get(column.label) == IGNORE
-    return not (is_ignored and layout.is_decision(f"columns.{column.label}"))
+    return is_ignored and layout.is_decision(f"columns.{column.label}")
 
 
 def _cause(column: TimeColumn, row: ImportRow) -> Message:
@@ -325,20 +373,20 @@ def _cause(column: TimeColumn, row: ImportRow) -> Message:
     )
 
 
-def _unchecked(column: TimeColumn) -> Message:
-    """Return the warning for a skipped check, because silence would suggest that all is well."""
-    return Message(
+def _warn_unchecked(column: TimeColumn) -> None:
+    """Warn of a skipped check, because silence would suggest that all is well."""
+    note = Message(
         "the times in column {label!r:.60} are not used, and it could not be checked whether they "
         "would change the stock",
         label=column.label,
     )
+    _warn(column, note)
 
 
-def _warn(table: Table, note: Message) -> None:
-    """Put a note in the report, and in the log for jobs whose reports nobody reads."""
-    table.notes.append(note)
-    _log(note)
-
-
-def _log(note: str) -> None:
+def _warn(column: TimeColumn, note: Message) -> None:
+    """Add a doubt. If a person has ignored the column, the stock at risk still earns a warning."""
+    if not _is_ignored_by_choice(column):
+        column.table.doubts.append(_doubt_about(column, note))
+        return
+    column.table.notes.append(note)
     LOGGER.warning("%s. Use or ignore the column with `times`, or --when on the command line", note)

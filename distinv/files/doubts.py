@@ -1,0 +1,55 @@
+"""What a layout records about the doubts and the new columns that a person has or has not seen.
+
+Confirming a preview gives most doubts their last answer. For a recognized column, that answer would
+also end the checks that can stop a later file. Such a doubt is therefore only *acknowledged*.
+
+The records are entries of `Layout.decided` and `Layout.guessed`, because older releases reject a
+layout that has an unknown field.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from attrs import evolve
+
+from distinv.files.words import heading_of
+from distinv.layout import Layout
+from distinv.model import Question
+
+UNUSED_COLUMN = "unused_column"
+UNUSED_TIME = "unused_time"
+"""The kinds of doubt about a column whose checks continue after a confirmation."""
+
+_ACKNOWLEDGED = "acknowledged."
+_NEW = "new."
+
+
+def stays_checked(doubt: Question) -> bool:
+    """Return whether confirming a preview only acknowledges the doubt."""
+    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME)
+
+
+def acknowledgement_of(subject: str) -> str:
+    """Return the entry of `Layout.decided` that ends the doubt about a recognized column."""
+    return _ACKNOWLEDGED + heading_of(subject)
+
+
+def is_acknowledged(subject: str, layout: Layout) -> bool:
+    return acknowledgement_of(subject) in layout.decided
+
+
+def acknowledgements(layout: Layout) -> list[str]:
+    return [entry for entry in layout.decided if entry.startswith(_ACKNOWLEDGED)]
+
+
+def new_columns(layout: Layout) -> list[str]:
+    """Return the headings that an unattended import added, and that nobody has confirmed since."""
+    added = [label for label in layout.columns if _NEW + label in layout.guessed]
+    return [label for label in added if layout.is_guess(f"columns.{label}")]
+
+
+def with_new_columns(layout: Layout, labels: Iterable[str]) -> Layout:
+    """Return a copy in which the guessed columns among these count as unconfirmed."""
+    marks = {_NEW + label: True for label in labels if layout.is_guess(f"columns.{label}")}
+    return evolve(layout, guessed={**layout.guessed, **marks})
