@@ -281,12 +281,14 @@ def test_date_of_something_else_is_no_doubt(run, kind, text):
     assert run(kind, text)[0].doubts == ()
 
 
-@pytest.mark.parametrize("heading", ["detailed-disposition", "Disposition"])
 @pytest.mark.parametrize("verdict", ["DEFECTIVE", "CUSTOMER_DAMAGED", "EXPIRED", "Unsellable"])
-def test_disposition_of_returns_stops_only_for_unsellable_goods(run, heading, verdict):
+def test_disposition_of_returns_stops_only_for_unsellable_goods(run, verdict):
+    heading = "detailed-disposition"
     sound = f"sku,quantity,{heading} / CUP,3,SELLABLE / PAN,1,Return to stock / PAN,2,Restock"
     assert run("receive", sound)[1] == {"CUP": 53, "PAN": 53}
     assert question_of(run, "receive", f"{sound} / JUG,4,{verdict}").subject == heading
+    # A plain `Disposition` also holds harmless words such as `Sale`, so it must not stop a job.
+    assert run("receive", f"SKU,Qty,Disposition / CUP,3,SELLABLE / JUG,4,{verdict}")[0].doubts
 
 
 @pytest.mark.parametrize("remark", ["No back orders,", "Invoice to follow,", "Note:,fragile"])

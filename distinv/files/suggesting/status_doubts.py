@@ -211,9 +211,9 @@ def marks_defects(column: ColumnSummary) -> bool:
     values = column.sellable_values.intersection(column.words)
     if _APPROVAL.occurs_in(column.label) and False in map(flag_of, values):  # `QC passed`.
         return True
-    if column.subject == "inspection" and any(map(words_for("fixed_unsellable").matches, values)):
-        return True
     is_verdict = column.subject == "inspection" or any(map(_APPROVAL.matches, column.words))
+    if is_verdict and any(map(words_for("fixed_unsellable").matches, values)):
+        return True
     return any(_names_defect(value) for value in values if is_verdict or len(words_in(value)) == 1)
 
 
