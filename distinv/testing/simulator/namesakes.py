@@ -81,10 +81,20 @@ class NamesakeEnding:
 
     def run(self) -> None:
         """Raises SafetyViolation or Overdue."""
-        if self._world.plan.namesake == "leftover":
+        engines = [server.engine for server in self._cluster.servers if server.engine is not None]
+        if not any(engine.machine.has_client_data for engine in engines):
+            self._stay_with_leftover()
+        elif self._world.plan.namesake == "leftover":
             self._pass_over_leftover()
         else:
             self._elect_beside_namesake()
+
+    def _stay_with_leftover(self) -> None:
+        self._start_other_cluster(voters=3)
+        self._start_newcomers(hidden=self._own_hosts, first_id=_OTHER_ID)
+        self._read()
+        if self._run(2 * self._patience_us, lambda: self._choices() != {_OTHER_ID}):
+            raise SafetyViolation("a newcomer turned to a namesake without data")
 
     def _pass_over_leftover(self) -> None:
         self._start_other_cluster(voters=3)
