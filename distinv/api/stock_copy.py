@@ -16,6 +16,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from distinv._util.collation import folded, natural_key
 from distinv.api.till_claims import OpenClaims
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
@@ -33,6 +34,8 @@ _SEARCHES_KEPT = 16
 
 Selection: TypeAlias = Literal["all", "low", "sold-out", "reorder"]
 """A filter for items. "reorder" is "low", plus the sold-out items that have a reorder point."""
+Order: TypeAlias = Literal["sku", "name", "least", "most"]
+"""The order of a list of items. "least" and "most" refer to the available amount."""
 
 
 class _Quantities(msgspec.Struct, array_like=True, gc=False):
@@ -89,6 +92,12 @@ class StockCopy:
         """Cache of sorted SKUs by search text, cleared when the catalog changes."""
         self._stocked: dict[str, list[str]] = {}
         """Sorted SKUs with stock on hand, for each location that `stocked` was asked about."""
+        self._run_out: dict[str, set[str]] = {}
+        """SKUs whose level has nothing available, for each location that was asked about."""
+        self._name_keys: dict[str, tuple[str, str]] = {}
+        """Cache of the keys for sorting by name."""
+        self._amounts: dict[str, float] = {}
+        """Cache of the amounts that are available at all locations, for sorting."""
 
     # --- Writing ------------------------------------------------------------------------------
 
@@ -129,6 +138,7 @@ class StockCopy:
         item, location, subject = effect.item, effect.location, effect.subject
         if item is not None and effect.kind == Kind.DELETE_ITEM:
             self._unindex(item.sku)
+            self._run_out.clear()
             for table in (self.items, self._levels, self.reorder_points):
                 table.pop(item.sku, None)
         elif item is not None:
@@ -136,6 +146,7 @@ class StockCopy:
         elif location is not None and effect.kind == Kind.DELETE_LOCATION:
             self.locations.pop(location.name, None)
             self._stocked.pop(location.name, None)
+            self._run_out.pop(location.name, None)
             for levels in self._levels.values():
                 levels.pop(location.name, None)
         elif location is not None:
@@ -153,6 +164,11 @@ class StockCopy:
         _encode_into(quantities, self._buffer)
         # All levels of a location share one string for its name.
         self._levels.setdefault(row.sku, {})[intern(row.location)] = bytes(self._buffer)
+        run_out = self._run_out.get(row.location)
+        if run_out is not None:
+            run_out.discard(row.sku)
+            if self._has_run_out(row.sku, row.location):
+                run_out.add(row.sku)
 
     def _put_item(self, item: Item) -> None:
         self._unindex(item.sku)
@@ -164,6 +180,7 @@ class StockCopy:
         """Remove an item from the indexes before it changes."""
         self._changed[sku] = None
         self._searches.clear()
+        self._name_keys.pop(sku, None)
         for code in _barcodes_of(self.items[sku]) if sku in self.items else ():
             self._barcodes[code].remove(sku)
             if not self._barcodes[code]:
@@ -202,14 +219,28 @@ class StockCopy:
                 locations[name] = location
         return sellable_units(sku, locations, self._quantities, keep)
 
-    def shortage(self, sku: str) -> Selection | None:
-        """Return "sold-out", "low" or None for an item. A discontinued item always gives None."""
+    def shortage(self, sku: str, location: str = "") -> Selection | None:
+        """Return "sold-out", "low" or None for an item. A discontinued item always gives None.
+
+        An item can be sold out at one sellable location. A reorder point covers all locations.
+        """
         if sku not in self.items or self.items[sku].discontinued:
             return None
+        if self.is_sellable(location) and self._has_run_out(sku, location):
+            return "sold-out"
         available = self.available(sku)
         if available <= 0:
             return "sold-out"
         return "low" if available <= self.reorder_points.get(sku, 0) else None
+
+    def is_sellable(self, location: str) -> bool:
+        return location in self.locations and self.locations[location].sellable
+
+    def _has_run_out(self, sku: str, location: str) -> bool:
+        """Return whether an item was ever kept at a location, and has nothing available there."""
+        if location not in self._levels.get(sku, ()):
+            return False
+        return self.level(sku, location).available <= 0
 
     def scanned(self, code: str) -> list[str]:
         """Return the SKUs that match a scanned code.
@@ -231,28 +262,67 @@ class StockCopy:
         return self._stocked.get(location, ())
 
     def find(
-        self, text: str, selection: Selection, start: int, count: int, location: str = ""
+        self,
+        text: str,
+        selection: Selection,
+        start: int,
+        count: int,
+        location: str = "",
+        order: Order = "sku",
     ) -> tuple[int, list[Item]]:
         """Search for items whose SKU or name contains every word of `text`.
 
-        Returns the total number of matches, and up to `count` of them from `start`, sorted by SKU.
-        With a location, "all" selects the items that have stock there. The other selections then
-        cover every item that was ever kept there, so that they include those that have run out.
+        Returns the total number of matches, and up to `count` of them from `start`.
+        With a location, "all" selects the items that have stock there, but a text still searches
+        the whole catalog. The other selections cover every item that was ever kept there.
         """
         skus: Sequence[str]
         if selection == "all":
-            skus = self.stocked(location) if location else self._search(text)
-            if location and text:
-                skus = [*filter(set(self._search(text)).__contains__, skus)]
+            skus = self.stocked(location) if location and not text else self._search(text)
             total = len(skus)
         else:
-            self._update_shortages()
-            short = self._short[selection]
+            short = self._short_at(location, selection)
             found = short.intersection(self._search(text)) if text else short
-            if location:
-                found = {sku for sku in found if location in self._levels.get(sku, ())}
-            total, skus = len(found), nsmallest(start + count, found)
+            total = len(found)
+            skus = nsmallest(start + count if order == "sku" else total, found)
+        if count:
+            skus = self._in_order(skus, order, location)
         return total, [self.items[sku] for sku in skus[start : start + count]]
+
+    def _short_at(self, location: str, selection: Selection) -> set[str]:
+        if selection == "sold-out" and self.is_sellable(location):
+            if location not in self._run_out:
+                run_out = {sku for sku in self.items if self._has_run_out(sku, location)}
+                self._run_out[location] = run_out
+            return {sku for sku in self._run_out[location] if self.shortage(sku, location)}
+        self._update_shortages()
+        short = self._short[selection]
+        if location:
+            return {sku for sku in short if location in self._levels.get(sku, ())}
+        return short
+
+    def _in_order(self, skus: Sequence[str], order: Order, location: str) -> Sequence[str]:
+        """Reorder sorted SKUs. Ties stay in the order of their SKUs."""
+        if order == "sku":
+            return skus
+        if order == "name":
+            return sorted(skus, key=self._name_key)
+        self._update_shortages()
+        return sorted(skus, key=lambda sku: self._amount(sku, location), reverse=order == "most")
+
+    def _name_key(self, sku: str) -> tuple[str, str]:
+        if sku not in self._name_keys:
+            self._name_keys[sku] = natural_key(self.items[sku].name or sku)
+        return self._name_keys[sku]
+
+    def _amount(self, sku: str, location: str) -> float:
+        """Return the available amount in the item's unit, so that 1.5 kg sorts before 2 mugs."""
+        divisor = 10.0 ** self.items[sku].scale
+        if location:
+            return self.level(sku, location).available / divisor
+        if sku not in self._amounts:
+            self._amounts[sku] = self.available(sku) / divisor
+        return self._amounts[sku]
 
     def recent(self) -> Iterator[Change]:
         """Yield the most recent changes, newest first."""
@@ -263,8 +333,8 @@ class StockCopy:
         skus = self._searches.pop(text, None)
         if skus is None:
             skus = list(self.items)
-            for word in text.casefold().split():
-                skus = [sku for sku in skus if word in f"{sku} {self.items[sku].name}".casefold()]
+            for word in folded(text).split():
+                skus = [sku for sku in skus if word in folded(f"{sku} {self.items[sku].name}")]
             skus = sorted(dict.fromkeys([*skus, *self.scanned(text)]))
         if len(self._searches) >= _SEARCHES_KEPT:
             del self._searches[next(iter(self._searches))]
@@ -273,6 +343,7 @@ class StockCopy:
 
     def _update_shortages(self) -> None:
         for sku in self._changed:
+            self._amounts.pop(sku, None)
             for skus in self._short.values():
                 skus.discard(sku)
             if (shortage := self.shortage(sku)) is not None:

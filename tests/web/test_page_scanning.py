@@ -111,7 +111,7 @@ async def test_moves_sales_and_write_offs_need_their_settings(shop):
     screen = await screen.send("kind move")
     assert "Choose the location" in (await screen.send("book", destination="main")).text
     screen = await screen.send("book")
-    assert "Booked: 2. Moved · Blue mug · main → back" in screen.text
+    assert "Booked: 2. Moved · Blue mug (MUG) · main → back" in screen.text
     screen = await (await screen.scan("MUG")).send("kind sale")
     assert "Nothing is sold from back" in (await screen.send("book", location="back")).text
     screen = await screen.send("book", reference="R-1")
@@ -277,7 +277,7 @@ async def test_undo_names_the_goods_that_are_gone(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
     await shop.client.ship({"MUG": 8})
     rejected = await done.undo()
-    assert cells(rejected.html, "shortages")[1] == ["Blue mug main", "10", "7"]
+    assert cells(rejected.html, "shortages")[1] == ["Blue mug MUG · main", "10", "7"]
     assert (rejected.status, await on_hand(shop)) == (409, 7)
     assert 'data-url=""' in rejected.html, "a poll would replace the explanation"
 
@@ -372,7 +372,7 @@ async def test_history_returns_parts_of_a_sale_once_and_never_too_many(shop):
     assert "Sold" in (await visit(shop, "/ui/history")).text
     for _ in range(2):
         assert "Booked: +1. Returned" in (await give_back("1", "a")).text
-    assert "Left to return: Blue mug: 3." in (await give_back("4", "b")).text
+    assert "Left to return: Blue mug (MUG): 3." in (await give_back("4", "b")).text
     assert [(await give_back(text, "c")).status for text in ("", "-1", "0.5", EAN)] == [400] * 4
     await give_back("2", "d", to="at back")
     await give_back("1", "e", to="nowhere")

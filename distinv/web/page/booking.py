@@ -24,6 +24,8 @@ class Booking:
     counted_since: Sequence[str] = ()
     """SKUs whose stock the undo left unchanged, because a later count had corrected it."""
     undo_key: str | None = None
+    already_counted: Sequence[str] = ()
+    """SKUs whose stock the command left unchanged, because a count included the movement."""
 
     @property
     def lines(self) -> list[Line]:
@@ -48,12 +50,19 @@ class Booking:
 
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
     """Read a command from the ledger. Its notice may be reopened after the command was undone."""
-    entries = [entry for entry in await _entries(client, seq) if entry.kind != "already_counted"]
+    all_entries = await _entries(client, seq)
+    entries = [entry for entry in all_entries if entry.kind != "already_counted"]
     undos = await _undos_of(client, seq)
     last_seq = undos[-1] if undos else seq
     # An undo can itself be undone. The command then counts again, and needs a new undo key.
     if len(undos) % 2 == 0:
-        return Booking(seq, entries, is_undone, undo_key=_key_of(last_seq))
+        return Booking(
+            seq,
+            entries,
+            is_undone,
+            undo_key=_key_of(last_seq),
+            already_counted=_left_unchanged(all_entries),
+        )
     counted_since = _left_unchanged(await _entries(client, last_seq))
     return Booking(seq, entries, is_undone=True, counted_since=counted_since)
 
@@ -71,12 +80,12 @@ async def _undos_of(client: InventoryClient, seq: int) -> list[int]:
         undos.append(seq)
 
 
-def _left_unchanged(undo_entries: list[LedgerEntry]) -> list[str]:
-    """Return the SKUs whose stock an undo did not change, because they were counted since."""
-    changes = _changes(undo_entries)
+def _left_unchanged(entries: list[LedgerEntry]) -> list[str]:
+    """Return the SKUs whose stock a command did not change, because they were counted since."""
+    changes = _changes(entries)
     skus = [
         entry.sku
-        for entry in undo_entries
+        for entry in entries
         # A reversed count can have such an entry, and still change the stock.
         if entry.kind == "already_counted" and not changes[entry.sku, entry.location]
     ]

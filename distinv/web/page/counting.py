@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from functools import partial
 from zlib import crc32
 
-from distinv._util.times import UnknownZone, parse_time
 from distinv.api.history.features import Feature
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
@@ -16,11 +15,8 @@ from distinv.web.idempotency import is_stored
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
 from distinv.web.page.queued_counts import SCAN, TOTAL, QueuedCount, dated_line
+from distinv.web.page.typed_times import FIELD_CHARS, past_time
 from distinv.web.page.visit import Visit
-
-_CLOCK_AHEAD = timedelta(minutes=5)
-"""A typed time may lie this far in the future, because the visitor's clock may be ahead."""
-_FIELD_CHARS = len("2026-12-31T23:59")
 
 
 def typed_text(visit: Visit) -> str:
@@ -29,7 +25,7 @@ def typed_text(visit: Visit) -> str:
     if "has_time_field" not in visit.form:  # An empty field is missing from the form.
         return in_address
     in_field = visit.form.get("at", "")
-    if in_field == in_address[:_FIELD_CHARS]:
+    if in_field == in_address[:FIELD_CHARS]:
         return in_address  # The field is unchanged, and cannot hold the UTC offset.
     return in_field
 
@@ -42,17 +38,8 @@ def typed_time(visit: Visit) -> datetime | None:
         return None
     if visit.has_server_before(Feature.DATED_COUNTS):
         raise FormError(_("The servers need an upgrade to accept the time of a count."))
-    try:
-        time = parse_time(text)
-    except UnknownZone as error:
-        raise FormError(visit.explain(error)) from None
-    except ValueError:
-        pass
-    else:
-        latest = max(datetime.now(UTC), visit.now()) + _CLOCK_AHEAD
-        if datetime_of(0) < time < latest:
-            return time
-    raise FormError(_("The time of the count must be an unambiguous time in the past."))
+    problem = _("The time of the count must be an unambiguous time in the past.")
+    return past_time(visit, text, problem)
 
 
 async def record_scan(visit: Visit, number: int, item: Item) -> None:

@@ -312,12 +312,7 @@ def _check_codes(visit: Visit, sku: str, codes: Sequence[str]) -> None:
     if visit.form.get("shared") == shared:
         return  # The visitor has seen the warning for exactly these codes.
     warnings = [
-        _(
-            "{code} already belongs to {name} ({sku}).",
-            code=code,
-            name=visit.name_of(owner),
-            sku=owner,
-        )
-        for code, owner in [*owners.items()][:5]
+        _("{code} already belongs to {name}.", code=code, name=visit.name_of(owner))
+        for code, owner in owners.items()
     ]
-    raise _SharedCodes(" ".join(warnings), shared)
+    raise _SharedCodes(visit.some_of(warnings, 5, " "), shared)

@@ -5,18 +5,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from typing import NamedTuple
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
-from distinv.model import MAIN, Item, LedgerEntry, Level
+from distinv.model import Item, LedgerEntry, Level
+from distinv.web.page import queued, typed_times
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import Movement, movements_of
 from distinv.web.page.overview import stock_of
-from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 
 HISTORY = 200
+_LEVELS_ABOVE_FORMS = 5
+"""A longer table of locations goes below the forms, so that a phone shows them early."""
 
 
 def routes() -> list[PageRoute]:
@@ -29,17 +33,24 @@ def routes() -> list[PageRoute]:
 async def _show(visit: Visit) -> Response:
     copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
     levels = copy.levels(item.sku)
-    available, shortage = copy.available(item.sku), copy.shortage(item.sku)
-    stocks = {level.location: stock_of(copy, item, level.location) for level in levels}
+    here = stock_of(copy, item, visit.location)
+    available = here.available if visit.location else here.available_anywhere
+    shortage = copy.shortage(item.sku, visit.location)
+    kept_at = {level.location for level in levels}
+    stocks = {name: stock_of(copy, item, name) for name in visit.all_locations() if name in kept_at}
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
     visit.stop_if_unchanged(item.version, quantities, stocks, available, shortage, reorder_point)
     entries = await _history(visit, item.sku)
+    if visit.location:
+        levels = [copy.level(item.sku, visit.location)]
     charted = _since_change_of_unit(entries or (), item)
     return visit.render(
         "article",
         item=item,
         stocks=stocks,
+        here=here,
+        has_many_levels=len(stocks) > _LEVELS_ABOVE_FORMS,
         available=available,
         shortage=shortage,
         reorder_point=reorder_point,
@@ -52,21 +63,37 @@ async def _book(visit: Visit) -> Response:
     _, form, client = visit.language, visit.form, visit.client
     item = visit.stock.get_item(visit.query.get("sku", ""))
     adjusts = form.get("action") == "adjust"
+    location = visit.booking_location()
+    key = form.get("key") or new_key()
+    needs_recount = False
     try:
         quantity = visit.quantity(form.get("quantity", ""), item)
         if not quantity:
             raise FormError(_("Enter a quantity above 0."))
-        receipt = await (client.adjust if adjusts else client.receive)(
+        time = typed_times.arrival(visit)
+        send = partial(
+            client.adjust if adjusts else client.receive,
             {item.sku: -quantity if adjusts and form.get("direction") != "add" else quantity},
-            location=form.get("location", MAIN),
+            location=location,
             reference=form.get("reference"),
             note=form.get("note"),
-            idempotency_key=form.get("key"),
+            occurred_at=time,
+            idempotency_key=key,
         )
+        if time is None:
+            receipt = await send()
+        else:
+            await visit.clock.synchronize(client)
+            movement = queued.QueuedMovement(visit, time, [item.sku], [location])
+            receipt = await movement.book(key, send)
+            needs_recount = await movement.needs_recount(receipt)
+    except queued.Postponed as postponed:
+        visit.fail(postponed.as_form_error(visit))
+        return await _show(visit)
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)
-    return await visit.booked(receipt, "/ui/article", sku=item.sku)
+    return await visit.booked(receipt, "/ui/article", sku=item.sku, recount=needs_recount)
 
 
 async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
@@ -74,7 +101,11 @@ async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
     if visit.stock.is_current:
         with suppress(Unavailable):
             page = await visit.client.ledger(
-                sku=sku, limit=HISTORY, newest_first=True, timeout=READ_TIMEOUT_S
+                sku=sku,
+                location=visit.location or None,
+                limit=HISTORY,
+                newest_first=True,
+                timeout=READ_TIMEOUT_S,
             )
             return await movements_of(visit, page.items)
         visit.version = ""  # Send no ETag, so that the next poll tries again.

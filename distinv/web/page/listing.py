@@ -144,6 +144,9 @@ def scanned_sku(visit: Visit, code: str) -> str | None:
     skus = copy.scanned(code) or copy.scanned(code.strip())
     if len(skus) > 1:
         raise FormError(
-            _("Several items have this barcode. Enter one of: {skus}.", skus=", ".join(skus[:10]))
+            _(
+                "Several items have this barcode. Enter one of: {skus}.",
+                skus=visit.some_of(skus, 10),
+            )
         )
     return skus[0] if skus else None

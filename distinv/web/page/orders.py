@@ -165,6 +165,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
     """List open orders oldest first, as they are worked on, and all orders newest first."""
     show = _show(visit)
     newest_first = show == "all"
+    location = visit.query.get("location", "")
 
     async def search(
         sku: str | None, reference: str | None, after: Cursor | None, limit: int
@@ -181,7 +182,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
             )
             try:
                 # The additional row shows whether there is another page.
-                page = await _without_claims(query, after, min(limit + 1, _QUERY_ROWS_MAX))
+                page = await _orders_at(location, query, after, min(limit + 1, _QUERY_ROWS_MAX))
             except InvalidRequest:
                 # Servers before protocol 3 know no backorders.
                 if state != "waiting" or not visit.has_server_before(Feature.BACKORDERS):
@@ -193,20 +194,33 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
     return filtered(visit, search)
 
 
-async def _without_claims(
-    query: Callable[..., Awaitable[Page[Reservation]]], after: Cursor | None, wanted: int
+async def _orders_at(
+    location: str,
+    query: Callable[..., Awaitable[Page[Reservation]]],
+    after: Cursor | None,
+    wanted: int,
 ) -> Page[Reservation]:
-    """Read a page of orders, and read further if claims took their places. It may get longer."""
+    """Read a page of orders, and read further if others took their places. It may get longer."""
     orders: list[Reservation] = []
     limit = wanted
     for _query in range(1 + _REFILLS_MAX):
         page = await query(after=after, limit=limit)
-        orders += [order for order in page if not is_claim(order)]
+        listed = [order for order in page if _is_listed(order, location)]
+        orders += listed
         after = page.next
-        if after is None or len(orders) >= wanted or not any(map(is_claim, page)):
+        if after is None or len(orders) >= wanted or len(listed) == len(page.items):
             break
         limit = _QUERY_ROWS_MAX
     return Page(tuple(orders), after)
+
+
+def _is_listed(order: Reservation, location: str) -> bool:
+    """Return whether a reservation is an order with a line at `location`, or anywhere for ""."""
+    if is_claim(order):
+        return False
+    if not location:
+        return True
+    return any((line.location or MAIN) == location for line in (*order.lines, *order.fulfilled))
 
 
 def _merged(pages: list[Page[Reservation]], limit: int, *, newest_first: bool) -> Page[Reservation]:

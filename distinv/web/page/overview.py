@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 from starlette.responses import Response
 
-from distinv.api.stock_copy import Selection, StockCopy
+from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, Item, Reservation
@@ -18,6 +18,7 @@ from distinv.web.page.visit import PageRoute, Visit
 RECENT = 10
 _SEARCH_CHARS_MAX = 100
 _SELECTIONS: dict[str, Selection] = {"all": "all", "low": "reorder", "sold-out": "sold-out"}
+_ORDERS: dict[str, Order] = {order: order for order in get_args(Order)}
 _LAG_MAX = 1_000
 """Number of log entries that a server can be behind before the page reports it."""
 _HEALTHY_ROLES = ("leader", "follower", "learner", "relay")
@@ -29,10 +30,11 @@ class Filter(NamedTuple):
     text: str
     show: str
     location: str
+    order: Order = "sku"
 
     def find(self, copy: StockCopy, start: int, count: int) -> tuple[int, list[Item]]:
         """Return the number of matching items, and `count` of them from `start` on."""
-        return copy.find(self.text, _SELECTIONS[self.show], start, count, self.location)
+        return copy.find(self.text, _SELECTIONS[self.show], start, count, self.location, self.order)
 
     def total(self, copy: StockCopy) -> int:
         total, _items = self.find(copy, 0, 0)
@@ -167,13 +169,15 @@ def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]
 def _filter(visit: Visit) -> Filter:
     show = visit.query.get("show", "")
     text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
-    return Filter(text, show if show in _SELECTIONS else "all", visit.query.get("location", ""))
+    order = _ORDERS.get(visit.query.get("sort", ""), "sku")
+    location = visit.query.get("location", "")
+    return Filter(text, show if show in _SELECTIONS else "all", location, order)
 
 
 def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
     """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
-    sellable = [level for level in levels if _is_sellable(copy, level.location)]
+    sellable = [level for level in levels if copy.is_sellable(level.location)]
     claimed = copy.till_claims.units(item.sku, location)
     return Stock(
         item,
@@ -185,7 +189,3 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),
     )
-
-
-def _is_sellable(copy: StockCopy, location: str) -> bool:
-    return location in copy.locations and copy.locations[location].sellable

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from datetime import datetime, timedelta
+from math import ceil
 
 from attrs import evolve, frozen
 
@@ -40,6 +41,14 @@ class Postponed(Exception):
 
     def __init__(self, delay: timedelta) -> None:
         self.delay = delay
+
+    def as_form_error(self, visit: Visit) -> FormError:
+        """Return the error for a form that no queue will send again."""
+        _ = visit.language
+        minutes = ceil(self.delay / timedelta(minutes=1))
+        return FormError(
+            _("Not booked: counted since. Send the form again in {count} min.", count=minutes)
+        )
 
 
 def made_at(visit: Visit) -> datetime | None:
@@ -83,7 +92,7 @@ def has_waited(visit: Visit, time: datetime) -> bool:
 
 @frozen
 class QueuedMovement:
-    """A booking of the scan screen, which a count of its goods may have overtaken.
+    """A queued or dated booking, which a count of its goods may have overtaken.
 
     Such a count already contains the movement. The servers recognize that only once the movement is
     five minutes old, because they distrust a till's clock. A younger one would count twice.
@@ -99,7 +108,8 @@ class QueuedMovement:
         visit = self._visit
         # This query comes first because it waits out an outage, during which the entry ages.
         is_repetition = await is_stored(visit.client, key)
-        is_old = visit.now() - self._time > AGE_MAX
+        queued_at = made_at(visit)
+        is_old = queued_at is not None and visit.now() - queued_at > AGE_MAX
         if is_old and not is_repetition and await self._may_be_in_ledger():
             raise too_old(visit)
         delay = self._time + _GRACE + _CLOCK_ERROR - visit.now()

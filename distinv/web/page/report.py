@@ -37,7 +37,8 @@ async def table(visit: Visit) -> Table:
     _ = visit.language
     since, until = chosen_days(visit)
     dated_by = _dated_by(visit)
-    by_location = visit.query.get("by") == "location"
+    location = visit.query.get("location", "")
+    by_location = visit.query.get("by") == "location" or bool(location)
     report = StockReport(since, until, by_location=by_location, by_event=dated_by == "event")
     await report.read(backend_of(visit.client))
     labels = {
@@ -58,7 +59,7 @@ async def table(visit: Visit) -> Table:
     }
     headings = [labels[column] for column in report.headings()]
     period = await period_of(backend_of(visit.client), since, until, dated_by)
-    return Table("report", headings, cooperatively(_rows(report)), period)
+    return Table("report", headings, cooperatively(_rows(report, location)), period)
 
 
 def _dated_by(visit: Visit) -> Literal["booking", "event"]:
@@ -79,7 +80,10 @@ def file_name(period: Period) -> str:
     return f"report-{first_day}-to-{last_day}-{zone}-by-{period.dated_by}-date.csv"
 
 
-def _rows(report: StockReport) -> Iterator[Row]:
+def _rows(report: StockReport, location: str) -> Iterator[Row]:
+    headings = report.headings()
     for row in report.rows():
+        if location and row.labels[headings.index("location")] != location:
+            continue
         cells = [Item("", scale=scale).from_units(quantity) for quantity, scale in row.figures]
         yield *row.labels, *cells

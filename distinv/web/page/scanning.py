@@ -6,12 +6,13 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from math import ceil
+from typing import NamedTuple
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
 from distinv.model import LedgerEntry, Receipt
-from distinv.web.page import queued
+from distinv.web.page import queued, typed_times
 from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
@@ -24,12 +25,17 @@ _KINDS = {"receive": "delivery", "transfer": "move", "ship": "sale", "adjust": "
 """The kind of booking for each kind of ledger entry."""
 _KEPT = ("kind", "location", "destination", "delivery_note", "reason")
 """The fields that keep their values after a booking."""
-_SETTINGS = (*_KEPT, "reference", "note", "key")
+_SETTINGS = (*_KEPT, "reference", "note", "arrived_at", "utc_offset", "key")
 _ADDRESS_CHARS_MAX = 2_500
 """Maximum length of an address that carries a draft. Proxies limit the length of a URL."""
 _SEARCHES_MAX = 3
 """Number of unknown codes that are searched for in names. Each search reads the whole catalog."""
 _SUGGESTIONS = 5
+
+
+class _Choices(NamedTuple):
+    skus: list[str]
+    left_out: int = 0
 
 
 def routes() -> list[PageRoute]:
@@ -58,6 +64,9 @@ async def _change(visit: Visit) -> Response:
             return await screen.book()
         await screen.edit(action, argument)
     except queued.Postponed as postponed:
+        if queued.made_at(visit) is None:
+            visit.fail(postponed.as_form_error(visit))
+            return screen.render()
         problem = _("Counted since. Keep this tab open; it will book this within five minutes.")
         response = screen.render(409, problem=problem)
         response.headers["Retry-After"] = str(ceil(postponed.delay.total_seconds()))
@@ -89,6 +98,7 @@ class _Screen:
         self.draft = Draft(visit, fields)
         self.settings = {name: fields.get(name, "") for name in _SETTINGS}
         self.settings["key"] = self.settings["key"] or new_key()
+        self.settings["location"] = self.settings["location"] or visit.location
         self.kinds = [kind for kind, right in _RIGHTS.items() if visit.may(right)]
 
     def address(self, **more: str) -> str:
@@ -131,7 +141,7 @@ class _Screen:
                 await self.reopen(int(argument))
 
     async def book(self) -> Response:
-        """Book the draft with the time at which its button was pressed, and show the result.
+        """Book the draft with its typed time, or else the time at which its button was pressed.
 
         Raises FormError if the draft is incomplete, and Postponed if it must be sent again later.
         """
@@ -143,6 +153,8 @@ class _Screen:
             raise FormError(_("Not booked: correct or remove the marked lines."))
         lines = self.draft.totals()
         time = queued.made_at(visit)
+        if self.settings["kind"] == "delivery":
+            time = typed_times.arrival(visit) or time
         send = partial(self._send, lines, time)
         if time is None:
             return await visit.booked(await send(), self.address())
@@ -220,7 +232,9 @@ class _Screen:
         amounts = {
             entry.sku: abs(entry.delta) for entry in booking.entries if entry.sku not in counted
         }
-        for sku, amount in list(amounts.items())[:LINES_MAX]:
+        if len(amounts) > LINES_MAX:
+            raise FormError(_("This booking has too many lines to edit. Upload a file instead."))
+        for sku, amount in amounts.items():
             text = _.entry(amount, self._visit.item(sku))
             self.draft.lines.append(DraftLine(sku, has_item=True, text=text, confirmed=text))
         self._copy_settings(booking.entries[0], booking.locations)
@@ -234,6 +248,8 @@ class _Screen:
         self.settings["note"] = first.note or ""
         if first.kind == "transfer":
             self.settings["destination"] = locations[-1]
+        elif first.kind == "receive":
+            self.settings |= typed_times.arrival_fields(first.occurred_at)
         elif first.kind == "adjust":
             self.settings["reason"] = first.reason or ""
 
@@ -244,8 +260,12 @@ class _Screen:
         copy = visit.stock.copy
         if settings["kind"] not in self.kinds:
             settings["kind"] = self.kinds[0] if self.kinds else ""
+        refused_location = ""
         if settings["location"] not in visit.locations():
+            refused_location = settings["location"]
             settings["location"] = visit.locations()[0]
+        if visit.location:
+            visit.location = settings["location"]
         # Without JavaScript, only the address can bring the lines back from another page.
         back = self.address(**settings, **self.draft.fields())
         is_too_long = len(back) > _ADDRESS_CHARS_MAX
@@ -254,6 +274,7 @@ class _Screen:
             status,
             kinds=self.kinds,
             kept=_KEPT,
+            refused_location=refused_location,
             age_max=queued.AGE_MAX,
             settings=settings,
             lines=[self.draft.check(line) for line in self.draft.lines],
@@ -273,13 +294,13 @@ class _Screen:
         free = level.on_hand - level.reserved - level.committed
         return level.available if self.settings["kind"] == "sale" else free
 
-    def _choices(self) -> dict[str, list[str]]:
+    def _choices(self) -> dict[str, _Choices]:
         """Return the SKUs to offer for each line without an item, by the line's id."""
         copy = self._visit.stock.copy
         lines = [line for line in self.draft.lines if not line.has_item]
-        choices = {line.id: copy.scanned(line.code) for line in lines}
-        unknown = [line for line in lines if not choices[line.id]]
+        choices = {line.id: _Choices(copy.scanned(line.code)) for line in lines}
+        unknown = [line for line in lines if not choices[line.id].skus]
         for line in unknown[:_SEARCHES_MAX]:  # The code may be a part of a name that was typed.
-            _total, items = copy.find(line.code, "all", 0, _SUGGESTIONS)
-            choices[line.id] = [item.sku for item in items]
+            total, items = copy.find(line.code, "all", 0, _SUGGESTIONS)
+            choices[line.id] = _Choices([item.sku for item in items], total - len(items))
         return choices

@@ -30,6 +30,7 @@ from distinv.web.guards import AnonymousPolicy, ConcurrencyLimit, check_same_ori
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page import (
     barcodes,
+    chosen_location,
     downloads,
     history,
     item_form,
@@ -177,6 +178,7 @@ class Site:
                 visit.admit(client, claims, signed_in=token is not None)
                 _check_author(visit)
                 await self._wait_for_stock()
+                chosen_location.choose(visit)
                 dates_entries = visit.route.section in ("scan", "stocktakes")
                 if dates_entries and self._stock.is_current:
                     await self._clock.synchronize(client)
@@ -185,6 +187,7 @@ class Site:
                     response = await view(visit)
                 except NotModified:
                     return visit.not_modified()
+                chosen_location.remember(visit, response)
                 if response.status_code == 303:
                     self._keys.may_be_applied(visit.form.get("key"))
                 return response
@@ -241,7 +244,7 @@ class Site:
         token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
 
         async def remember(visit: Visit) -> Response:
-            response = visit.redirect("/")
+            response = visit.redirect("/", location=visit.location or chosen_location.usual(visit))
             visit.set_cookie(response, CREDENTIAL_COOKIE, token, None)
             return response
 
@@ -256,7 +259,7 @@ def _check_author(visit: Visit) -> None:
 
 
 async def _sign_out(visit: Visit) -> Response:
-    response = visit.redirect("/")
+    response = visit.redirect("/", location="")
     visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
     return response
 

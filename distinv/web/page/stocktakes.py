@@ -18,7 +18,7 @@ from distinv.errors import (
     StaleVersion,
     VersionMismatch,
 )
-from distinv.model import MAIN, Count, CountLine, Item
+from distinv.model import Count, CountLine, Item
 from distinv.web.page import counting, queued
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
@@ -32,7 +32,7 @@ from distinv.web.page.queued_counts import Overlap
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 ROWS = 100
-_CLOSED_SHOWN = 10
+_STOCKTAKES_SHOWN = 20
 
 
 class Total(NamedTuple):
@@ -67,13 +67,18 @@ async def listing(visit: Visit) -> Response:
     visit.stop_if_unchanged(visit.stock.copy.counted_at)
     listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
     newest_first = [count async for count in listed][::-1]
+    if visit.location:
+        newest_first = [count for count in newest_first if count.location == visit.location]
     still_open = [count for count in newest_first if count.state == "open"]
     closed = [count for count in newest_first if count.state != "open"]
-    return visit.render("stocktakes", counts=still_open + closed[:_CLOSED_SHOWN])
+    counts = still_open + closed
+    page, pages = page_number(visit, len(counts), _STOCKTAKES_SHOWN)
+    shown = counts[(page - 1) * _STOCKTAKES_SHOWN : page * _STOCKTAKES_SHOWN]
+    return visit.render("stocktakes", counts=shown, page=page, pages=pages)
 
 
 async def begin(visit: Visit) -> Response:
-    location = visit.form.get("location", MAIN)
+    location = visit.form.get("location") or visit.booking_location()
     key = visit.form.get("key")
     count = await visit.client.open_count(location=location, idempotency_key=key)
     return visit.redirect("/ui/stocktake", id=count.id)

@@ -12,6 +12,7 @@ from pathlib import Path
 from shutil import copyfileobj
 
 import anyio.to_thread
+from attrs import evolve
 
 from distinv._util.messages import text_of
 from distinv.api import query_builders
@@ -21,8 +22,9 @@ from distinv.api.history.reading import (
 )
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
-from distinv.files.reviewing.review import confirmed
+from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
+from distinv.model import MAIN
 from distinv.web.page import upload_layouts
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
@@ -95,8 +97,12 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
 
 def _save_layout(upload: UploadedFile, report: ImportReport) -> None:
     assert report.layout is not None
+    layout = report.layout
+    if upload.is_location_preset:  # The next such file may be for another branch.
+        earlier = upload.review.match
+        layout = evolve(layout, location=earlier.layout.location if earlier else None)
     try:
-        upload.layout_change = upload_layouts.save(report.layout, upload.review.path)
+        upload.layout_change = upload_layouts.save(layout, upload.review.path)
     except (StorageError, OSError):
         upload.is_layout_lost = True
 
@@ -133,7 +139,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
         await anyio.to_thread.run_sync(_copy, upload.content, path)
         if dry_run:  # A booking reads the file exactly as its preview did.
             locations = [location.name for location in await visit.client.list_locations()]
-            await anyio.to_thread.run_sync(upload.review.open, path, locations)
+            await anyio.to_thread.run_sync(_open, upload, path, locations)
         report = await visit.client.import_file(
             path,
             import_id=upload.import_id,
@@ -149,6 +155,25 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
                 _keep, rest, separator_of(visit.language)
             )
         return report
+
+
+def _open(upload: UploadedFile, path: Path, locations: Sequence[str]) -> None:
+    """Find the file's layout, and apply the chosen location unless the file names its own."""
+    review = upload.review
+    review.open(path, locations)
+    if not upload.location or review.layout is None:
+        return
+    if "location" not in review.roles or review.options["kind"] == "count":
+        return
+    if upload.location == (review.layout.location or MAIN):
+        return
+    with suppress(InvalidRequest):  # Only its saved layout can read this file.
+        draft = draft_of(path, locations, review.options)
+        if draft.title_location or any(asked.kind == "location" for asked in draft.questions):
+            return
+    review.change({"location": upload.location})
+    upload.is_location_preset = True
+    review.open(path, locations)
 
 
 def _copy(content: StoredFile, path: Path) -> None:

@@ -35,10 +35,17 @@ class UploadedFile:
     """A file and the state of its import."""
 
     def __init__(
-        self, name: str, content: StoredFile, kind: dict[str, Any], layouts: SavedLayouts
+        self,
+        name: str,
+        content: StoredFile,
+        kind: dict[str, Any],
+        layouts: SavedLayouts,
+        location: str = "",
     ) -> None:
         self.id = secrets.token_hex(8)
         self.name = name
+        self.location = location
+        """The visitor's chosen location, for the lines that name none."""
         self.uploaded_at = datetime.now(UTC)
         self.content: StoredFile | None = content
         """The file, until it is booked."""
@@ -70,6 +77,8 @@ class UploadedFile:
     def restart(self, kind: dict[str, Any]) -> None:
         """Forget all choices. `kind` holds the arguments `kind` and `count` of `import_file`."""
         self.review = LayoutReview(kind, self._layouts)
+        self.is_location_preset = False
+        """Whether the layout has `location` only because the visitor works there."""
         self.answered: list[tuple[Question, Answer]] = []
 
     @property

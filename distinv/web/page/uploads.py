@@ -22,7 +22,12 @@ from distinv.web.page.language import FormError
 from distinv.web.page.multipart import read_form
 from distinv.web.page.spreadsheets import attachment
 from distinv.web.page.upload_layouts import layouts_of
-from distinv.web.page.upload_store import UploadedFile, UploadStore, cannot_store
+from distinv.web.page.upload_store import (
+    UPLOADS_PER_VISITOR,
+    UploadedFile,
+    UploadStore,
+    cannot_store,
+)
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile
@@ -57,7 +62,11 @@ class _Uploads:
         states = [(upload.id, upload.revision, upload.state) for upload in uploads]
         visit.stop_if_unchanged(states)
         return visit.render(
-            "files", uploads=uploads, megabytes=FILE_BYTES_MAX >> 20, **await _choices(visit)
+            "files",
+            uploads=uploads,
+            uploads_max=UPLOADS_PER_VISITOR,
+            megabytes=FILE_BYTES_MAX >> 20,
+            **await _choices(visit),
         )
 
     async def receive(self, visit: Visit) -> Response:
@@ -152,7 +161,11 @@ async def _read_upload(visit: Visit) -> UploadedFile:
     if not content.size:
         raise FormError(_("The file is empty.") if name else _("Choose a file."))
     return UploadedFile(
-        name[-_NAME_CHARS_MAX:], content, _chosen_kind(visit), layouts_of(visit.claims)
+        name[-_NAME_CHARS_MAX:],
+        content,
+        _chosen_kind(visit),
+        layouts_of(visit.claims),
+        visit.location,
     )
 
 
@@ -209,6 +222,9 @@ def _take_columns(visit: Visit, upload: UploadedFile) -> None:
         if chosen_role != shown_role:
             roles[heading] = chosen_role
     location = visit.form.get("location") or None
+    if upload.review.layout and location != upload.review.layout.location:
+        upload.location = ""
+        upload.is_location_preset = False
     upload.review.change({"columns": roles, "location": location, "scans": "scans" in visit.form})
 
 
@@ -236,4 +252,6 @@ async def _choices(visit: Visit) -> dict[str, Any]:
             listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
             counts = [count async for count in listed if count.state == "open"]
     locations = visit.locations()
+    if visit.location in locations:
+        locations = [visit.location]
     return {"kinds": kinds, "counts": [count for count in counts if count.location in locations]}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import cache
@@ -15,10 +15,12 @@ from urllib.parse import parse_qsl, urlencode
 import anyio
 from attrs import frozen
 from jinja2 import Environment, PackageLoader, StrictUndefined
+from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from distinv import errors
+from distinv._util.collation import natural_key
 from distinv._util.messages import text_of, translate
 from distinv.api.backend import backend_of
 from distinv.api.history.features import Feature, all_support
@@ -111,6 +113,10 @@ def _checksum_of(static_name: str) -> str:
     return blake2b((STATIC / static_name).read_bytes(), digest_size=4).hexdigest()
 
 
+def _in_order(locations: Iterable[str]) -> list[str]:
+    return sorted(locations, key=lambda name: (name != MAIN, natural_key(name)))
+
+
 class Visit:
     client: InventoryClient
     """The visitor's client, set by `admit`."""
@@ -165,7 +171,7 @@ class Visit:
 
     def may(self, right: str, locations: Collection[str | None] = ()) -> bool:
         """Return whether to show forms that need `right` at `locations`. This enforces nothing."""
-        if locations and not set(locations).issubset(self.locations()):
+        if locations and not set(locations).issubset(self._allowed_locations()):
             return False
         return self.claims is None or self.claims.may(right)
 
@@ -181,8 +187,30 @@ class Visit:
 
     def locations(self) -> list[str]:
         """Return the locations where the visitor may change stock."""
+        return _in_order(self._allowed_locations())
+
+    def _allowed_locations(self) -> Collection[str]:
         allowed = self.claims.locations if self.claims else ()
-        return sorted(allowed or self.stock.copy.locations, key=lambda name: (name != MAIN, name))
+        return allowed or self.stock.copy.locations
+
+    def all_locations(self) -> list[str]:
+        return _in_order(self.stock.copy.locations)
+
+    def has_several_locations(self) -> bool:
+        return self.stock.is_loaded and len(self.stock.copy.locations) > 1
+
+    @property
+    def location(self) -> str:
+        """The chosen location, or "" for all locations. See `chosen_location`."""
+        return self.query.get("location", "")
+
+    @location.setter
+    def location(self, name: str) -> None:
+        self.query = QueryParams({**self.query, "location": name})
+
+    def booking_location(self) -> str:
+        """Return the location at which a form books unless the visitor changes it."""
+        return self.location or self.locations()[0]
 
     def number(self, name: str) -> int:
         """Return a numeric query parameter, or 0 if it is missing or invalid."""
@@ -227,7 +255,18 @@ class Visit:
         return self.stock.copy.items.get(sku) or Item(sku)
 
     def name_of(self, sku: str) -> str:
-        return self.item(sku).name or sku
+        """Return an item's name with its SKU, because variants often share a name."""
+        name = self.item(sku).name
+        return f"{name} ({sku})" if name else sku
+
+    def some_of(self, names: Sequence[str], count: int, separator: str = ", ") -> str:
+        """Join the first `count` names, and say how many are left out."""
+        _ = self.language
+        shown = separator.join(names[:count])
+        if len(names) <= count:
+            return shown
+        rest = _("and {count} more", count=_.number(len(names) - count))
+        return f"{shown} {rest}"
 
     def is_claimed(self, sku: str, location: str = "") -> bool:
         """Return whether units of an item are sold, but not in the books."""
@@ -245,12 +284,18 @@ class Visit:
     # --- links --------------------------------------------------------------------------------
 
     def url(self, path: str, /, **query: object) -> str:
+        """Return the URL for a view. It keeps the chosen location, unless it names another."""
+        if "location" not in dict(parse_qsl(path.partition("?")[2])):
+            query.setdefault("location", self.location)
+        return self.plain_url(path, **query)
+
+    def plain_url(self, path: str, /, **query: object) -> str:
         """Return the URL for a route, with the path prefix. Empty parameters are left out."""
         return f"{self.request.scope.get('root_path', '')}{with_query(path, query)}"
 
     def asset(self, name: str) -> str:
         """Return a static file's URL, which changes with it so that caches cannot mix releases."""
-        return self.url(f"/ui/{name}", v=_checksum_of(name))
+        return self.plain_url(f"/ui/{name}", v=_checksum_of(name))
 
     def is_page(self, path: str) -> bool:
         return any(route.method == "GET" and route.path == path for route in self._routes)
@@ -370,7 +415,9 @@ class Visit:
     def set_cookie(self, response: Response, name: str, value: str, age_s: int | None) -> None:
         """Set a cookie. If `age_s` is None, it lasts until the browser is closed."""
         secure = "https" in (self.request.url.scheme, self.request.headers.get("x-forwarded-proto"))
-        response.set_cookie(name, value, age_s, path=self.url("/"), secure=secure, httponly=True)
+        response.set_cookie(
+            name, value, age_s, path=self.plain_url("/"), secure=secure, httponly=True
+        )
 
     def explain(self, error: errors.DistinvError) -> str:
         """Return the message for an error, translated if the error is a common one."""

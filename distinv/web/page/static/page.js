@@ -96,6 +96,44 @@ function localTime(date) {
   return date.toLocaleString(locale.split("@")[0], style);
 }
 
+// Returns the browser's UTC offset at a local time, as in "+01:00".
+function utcOffset(time) {
+  const minutes = new Date(time).getTimezoneOffset() || 0;
+  const offset = new Date(Math.abs(minutes) * 60000).toISOString().slice(11, 16);
+  return `${minutes > 0 ? "-" : "+"}${offset}`;
+}
+
+// Without the offset, the server would read the time of a delivery in its own time zone.
+function sendUtcOffset({ target: field }) {
+  if (field.name === "arrived_at") field.form.elements.utc_offset.value = utcOffset(field.value);
+}
+
+function withParameter(address, name, value) {
+  const url = new URL(address, location.href);
+  if (value) url.searchParams.set(name, value);
+  else url.searchParams.delete(name);
+  url.searchParams.sort();
+  return url.pathname + url.search + url.hash;
+}
+
+// Replaces the tab's address. It names the chosen location, so that a reload cannot take another tab's.
+function showAddress(address) {
+  const url = new URL(address, location.href);
+  if (byId("chosen-location")) url.searchParams.set("location", document.body.dataset.location);
+  history.replaceState(null, "", url);
+}
+
+// Changes the chosen location without loading another view.
+function chooseLocation(name) {
+  const shown = document.body.dataset;
+  if (!byId("chosen-location") || name === shown.location) return;
+  shown.location = name;
+  shown.url = withParameter(shown.url, "location", name);
+  byId("chosen-location").textContent = name;
+  for (const link of document.querySelectorAll("a[href^='/']")) link.href = withParameter(link.href, "location", name);
+  showAddress(location.href);
+}
+
 function showLocalTimes(page) {
   for (const time of page.querySelectorAll("time")) time.textContent = localTime(new Date(time.dateTime));
 }
@@ -198,6 +236,15 @@ function acceptScanner(code) {
   }
 }
 
+// A scan into a time field is lost, and its digits may change the time. Only its speed reveals it.
+function onScanInto(timeField, warn) {
+  let typedAt = -Infinity;
+  timeField.addEventListener("keydown", (event) => {
+    if (event.key === "Enter" && event.timeStamp - typedAt < SCANNER_KEY_MS) warn();
+    typedAt = event.timeStamp;
+  });
+}
+
 // The second click of a double click could hit a button that has just appeared, such as Undo.
 function ignoreDoubleClicks() {
   document.addEventListener("click", (event) => {
@@ -225,6 +272,9 @@ function renewUsedForms() {
 }
 
 showLocalTimes(document);
+// Reloading the answer to a failed form must still resubmit that form.
+if (byId("chosen-location") && document.body.dataset.url && !byId("problem")) showAddress(location.href);
+document.addEventListener("input", sendUtcOffset, { capture: true });
 if (byId("credential-file")) signInByFile(byId("credential-file"));
 else if (document.body.dataset.url) stayLive();
 renewUsedForms();

@@ -13,7 +13,7 @@ const NAMES_SHOWN = 6;
 // Describes the lines that a form shows, as in "2 × Mug".
 function linesOf(form) {
   return [...form.querySelectorAll("#draft-lines li")].map(
-    (line) => `${line.querySelector("[name^=quantity]").value} × ${line.querySelector("b").textContent}`,
+    (line) => `${line.querySelector("[name^=quantity]").value} × ${line.querySelector("b").title}`,
   );
 }
 
@@ -60,8 +60,12 @@ class ScanScreen {
     // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
     // they are from a scan that the browser submitted before this script had loaded.
     const isFromAddress = /[?&]key=/.test(location.search);
-    if (givenCodes.length) history.replaceState(null, "", this.url);
+    if (givenCodes.length) showAddress(this.url);
     if (stored) {
+      // A list stays at the location for which it was scanned. An empty one follows the choice.
+      if (!hasLines(stored) && document.body.dataset.location) {
+        stored.fields = withFields(stored.fields, { location: document.body.dataset.location });
+      }
       this.restore(stored);
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
     }
@@ -86,9 +90,17 @@ class ScanScreen {
   listen() {
     const { form, code } = this;
     acceptScanner(code);
+    const arrival = form.elements.arrived_at;
+    form.noValidate = true; // An incomplete time must stop only the booking, and not the scans.
+    onScanInto(arrival, () => {
+      const notice = { id: "problem", className: "notice bad", textContent: arrival.dataset.misplaced };
+      this.showProblem(Object.assign(document.createElement("p"), notice));
+      beep();
+    });
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       const action = event.submitter ? event.submitter.value : "add";
+      if (action === "book" && form.elements.kind.value === "delivery" && !arrival.reportValidity()) return;
       if (code.value.trim()) this.draft.steps.push({ code: code.value });
       code.value = "";
       code.focus({ preventScroll: action !== "add" });
@@ -102,7 +114,7 @@ class ScanScreen {
       this.save();
     });
     form.addEventListener("change", (event) => {
-      if (event.target === code) return;
+      if (event.target === code || event.target === arrival) return;
       this.draft.steps.push({}); // The server checks the new value.
       this.send();
     });
@@ -156,6 +168,13 @@ class ScanScreen {
     this.form.elements.kind.value = kind;
     const locationLabel = byId("location-label");
     if (locationLabel) locationLabel.textContent = chosen.dataset.location;
+  }
+
+  // The first location is only a default, so it does not replace "All locations".
+  followLocation() {
+    const field = this.form.elements.location;
+    const isChosen = document.body.dataset.location || field.selectedIndex > 0;
+    if (field.value && isChosen) chooseLocation(field.value);
   }
 
   // A move can go to any location except its source.
@@ -279,6 +298,7 @@ class ScanScreen {
   // --- sending the draft's steps ----------------------------------------------------------------
 
   save() {
+    this.followLocation();
     const isStored = store(this.storageKey, this.draft);
     if (!isStored) store(this.storageKey, null); // A reload must not bring back lines that were booked.
     this.showProgress();
@@ -398,7 +418,7 @@ class ScanScreen {
   // Shows a response's "Booked" notice, and takes its address so that a reload keeps the notice.
   showNotice({ page, address }) {
     update(byId("outcome"), page.getElementById("outcome"));
-    history.replaceState(null, "", address);
+    showAddress(address);
   }
 
   clearLines() {
@@ -408,7 +428,7 @@ class ScanScreen {
   clearNotices() {
     byId("booked")?.remove();
     byId("problem")?.remove();
-    history.replaceState(null, "", this.url);
+    showAddress(this.url);
   }
 }
 

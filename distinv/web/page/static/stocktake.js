@@ -10,18 +10,10 @@ const isForThisStocktake = (entry) => entry.stocktake === STOCKTAKE_ID;
 function typedTime(field) {
   if (!field.value) return "";
   if (field.value === field.defaultValue) return field.dataset.exact;
-  const minutes = new Date(field.value).getTimezoneOffset();
-  const offset = new Date(Math.abs(minutes) * 60000).toISOString().slice(11, 16);
-  return `${field.value}${minutes > 0 ? "-" : "+"}${offset}`;
+  return field.value + utcOffset(field.value);
 }
 
-function withTime(address, time) {
-  const url = new URL(address, location.href);
-  if (time) url.searchParams.set("at", time);
-  else url.searchParams.delete("at");
-  url.searchParams.sort();
-  return url.pathname + url.search;
-}
+const withTime = (address, time) => withParameter(address, "at", time);
 
 // Shows the typed time, and puts it into every address so that a reload or a link keeps it.
 function useTypedTime(field) {
@@ -100,20 +92,10 @@ function acceptCounts(form) {
     total.value = "";
     code.focus();
   });
-  refuseScansInto(at);
+  onScanInto(at, () => refuse("", at.dataset.misplaced));
   // A code that has just been assigned to an item is counted with Enter, or replaced by a scan.
   code.select();
   acceptScanner(code);
-}
-
-// A scan into the time field is lost, and its digits may change the time. Only its speed reveals it.
-function refuseScansInto(timeField) {
-  let typedAt = -Infinity;
-  timeField.addEventListener("keydown", (event) => {
-    const endsScan = event.key === "Enter" && event.timeStamp - typedAt < SCANNER_KEY_MS;
-    if (endsScan) refuse("", timeField.dataset.misplaced);
-    typedAt = event.timeStamp;
-  });
 }
 
 // These buttons act on the lines as the server has them, so they must not overtake waiting scans.

@@ -1,0 +1,185 @@
+"""The page in a chain of branches, tested without a browser or JavaScript."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from urllib.parse import urlencode
+
+import anyio
+import pytest
+import test_page
+import test_page_uploads
+from test_page import COUNT, KEY, MUG
+from test_page_lists import download, keys
+from test_page_uploads import Browser, multipart
+
+from distinv.credentials import make_claims
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+anyio_backend = test_page.anyio_backend
+shop = test_page.shop
+no_saved_layouts = test_page_uploads.no_saved_layouts
+
+
+@pytest.fixture(autouse=True)
+async def branches(shop):
+    for name in "york", "leeds":
+        await shop.client.put_location(name)
+        receipt = await shop.client.receive({"MUG": 10}, location=name)
+    await shop.stock.wait(receipt.seq)
+
+
+def selected(html):
+    return set(re.findall(r'<option value="(?:at )?(main|york|leeds)" selected', html))
+
+
+async def mugs(shop):
+    return [(await shop.client.level("MUG", name)).on_hand for name in ("main", "york", "leeds")]
+
+
+async def test_every_link_and_form_keeps_the_location(shop):
+    await shop.client.open_count(location="york")
+    await shop.client.record_count(1, {"MUG": 9})
+    await shop.client.reserve({"MUG": 1}, location="york")
+    await shop.client.purchase({"MUG": 1}, location="york")
+    to_visit = {"/": "/?location=york"}
+    visited = {"/ui/locations", "/ui/download"}
+    while to_visit:
+        path, address = to_visit.popitem()
+        visited.add(path)
+        html = (await shop.text(address, cookie="distinv-location=leeds")).replace("&amp;", "&")
+        assert selected(html) <= {"york"}, address
+        for form in re.findall("(?s)<form.*?</form>", html):
+            assert re.search('method="post"[^>]*location=york|name="location"', form), form
+        for link in re.findall('<a [^>]*href="(/[^"#]*)', html):
+            assert link.count("location=york") == 1, link
+            if link.partition("?")[0] not in visited:
+                to_visit[link.partition("?")[0]] = link
+    assert visited >= {"/ui/order", "/ui/booking", "/ui/stocktake", "/ui/report", "/ui/edit-item"}
+
+
+async def test_only_a_new_tab_starts_at_the_remembered_location(shop):
+    cookie = (await shop.get("/?location=york")).headers["set-cookie"].partition(";")[0]
+    assert selected(await shop.text(MUG, cookie=cookie)) == {"york"}
+    assert selected(await shop.text("/", cookie=cookie, sec_fetch_site="same-origin")) == set()
+    assert selected(await shop.text(MUG, cookie="distinv-location=gone")) == {"main"}
+    assert "Max-Age=0" in (await shop.get("/?location=", cookie=cookie)).headers["set-cookie"]
+    assert "set-cookie" not in (await shop.get("/?location=leeds", if_none_match='"a"')).headers
+
+
+async def test_location_that_is_changed_in_a_form_holds(shop):
+    answer = await shop.post(f"{MUG}&location=york", quantity=1, location="leeds")
+    assert "location=leeds" in answer.headers["location"]
+    assert await mugs(shop) == [5, 10, 11]
+
+
+async def test_clerk_who_looks_at_another_branch_must_choose_where_to_book(shop):
+    claims = make_claims("clerk", "read,receive,count", locations=["york"])
+    signed_in = await shop.sign_in(make_credential(KEY, claims))
+    assert signed_in.headers["location"] == "/?location=york"
+    assert "Choose…" in await shop.text(f"{MUG}&location=leeds")
+    assert (await shop.post(f"{MUG}&location=leeds", quantity=1)).status == 403
+    assert "You cannot book at leeds" in await shop.text("/ui/scan?location=leeds")
+    assert await mugs(shop) == [5, 10, 10]
+
+
+async def test_return_goes_to_the_chosen_location(shop):
+    sale = await shop.client.purchase({"MUG": 1}, location="leeds")
+    assert selected(await shop.text(f"/ui/booking?seq={sale.seq}&location=york")) == {"york"}
+
+
+async def test_sold_out_follows_the_stock_of_the_branch(shop):
+    address = "/?location=york&show=sold-out"
+    assert keys(await shop.text(address)) == []
+    order = await shop.client.reserve({"MUG": 10}, location="york")
+    assert keys(await shop.text(address)) == ["MUG"]
+    assert keys(await shop.text("/?location=leeds&show=sold-out")) == []
+    await shop.client.release(order.id)
+    assert keys(await shop.text(address)) == []
+
+
+async def test_orders_and_report_are_those_of_the_branch(shop):
+    for name in "leeds", "york":
+        order = await shop.client.reserve({"MUG": 1}, location=name)
+    assert keys(await shop.text("/ui/orders?location=york")) == [str(order.id)]
+    await shop.client.release(order.id)
+    assert keys(await shop.text("/ui/orders?location=york&show=all")) == [str(order.id)]
+    assert [row["Location"] for row in await download(shop, "report", "location=york")] == ["york"]
+
+
+async def test_stocktakes_of_the_branch_have_pages(shop):
+    for name in ["leeds"] + ["york"] * 21:
+        await shop.client.discard_count(await shop.client.open_count(location=name))
+    assert "Page 1 of 2" in await shop.text("/ui/stocktakes?location=york")
+    assert keys(await shop.text("/ui/stocktakes?location=york&page=2")) == ["2"]
+
+
+async def test_cut_suggestions_say_how_to_go_on(shop):
+    for number in range(7):
+        item = await shop.client.put_item(f"TEE-{number}")
+    await shop.stock.wait(item.version)
+    assert b"2 more items match" in (await shop.post("/ui/scan", code="tee")).body
+
+
+async def test_stock_is_sorted_and_searched_without_accents(shop):
+    await shop.client.put_item("A", name="Crème 100")
+    await shop.client.put_item("B", name="Creme 2")
+    await shop.client.receive({"FLOUR": 1500, "A": 12}, location="york")
+    for text in "creme", "CRÈME":
+        assert keys(await shop.text("/?location=leeds&" + urlencode({"q": text}))) == ["A", "B"]
+    assert keys(await shop.text("/?sort=name")) == ["MUG", "B", "A", "FLOUR"]
+    assert keys(await shop.text("/?sort=least")) == ["B", "FLOUR", "A", "MUG"]
+    assert keys(await shop.text("/?sort=most&location=york")) == ["A", "MUG", "FLOUR"]
+    await shop.client.receive({"B": 99})
+    await shop.client.put_item("A", name="Apron")
+    assert keys(await shop.text("/?sort=most"))[0] == "B"
+    assert keys(await shop.text("/?sort=name"))[0] == "A"
+
+
+async def test_name_of_an_item_always_comes_with_its_sku(shop):
+    await shop.client.record_count(await shop.client.open_count(), {"MUG": 4})
+    await shop.client.reserve({"MUG": 1})
+    seq = (await shop.client.purchase({"MUG": 1})).seq
+    addresses = [f"/?booked={seq}", f"/ui/booking?seq={seq}", f"{COUNT}&last=MUG", MUG]
+    for address in *addresses, "/ui/history", "/ui/orders", "/ui/order?id=1":
+        text = await Browser(shop.app).open(address)
+        assert set(re.findall(r"Blue mug\W*(\w*)", text)) == {"MUG"}, address
+
+
+@pytest.mark.parametrize("headings", ["sku,quantity", "Artikel,Menge,Farbton"])
+async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings):
+    browser = Browser(shop.app, sec_fetch_site="same-origin")
+
+    async def book(location, text):
+        body = multipart(text.encode(), kind="receive")
+        media = "multipart/form-data; boundary=EDGE"
+        await browser.open(f"/ui/files?location={location}", "POST", body=body, content_type=media)
+        await browser.press("Book the file")
+
+    for location, quantity in ("york", 1), ("leeds", 2), ("", 4):
+        await book(location, f"{headings}\nMUG,{quantity}\n")
+    assert await mugs(shop) == [9, 11, 12]
+    await book("york", "sku,quantity,location\nMUG,3,leeds\n")
+    assert await mugs(shop) == [9, 11, 15]
+    await book("york", "sku,quantity,location\nMUG,6,\n")
+    assert await mugs(shop) == [9, 17, 15]
+
+
+@pytest.mark.parametrize("path", [MUG, "/ui/scan"])
+async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, path):
+    count = await shop.client.set_on_hand("MUG", 22, location="york", reason="count", force=True)
+    form = {"action": "receive", "quantity": 1, "kind": "delivery", "code": "MUG", "do": "book"}
+
+    async def deliver(minutes_ago):
+        time = (count.at + timedelta(hours=2, minutes=-minutes_ago)).strftime("%Y-%m-%dT%H:%M")
+        dated = {"arrived_at": time, "utc_offset": "+02:00", "key": f"note {minutes_ago}"}
+        return await shop.post(path, **form, **dated, location="york")
+
+    assert b"time in the past" in (await deliver(-60 * 24 * 365 * 50)).body
+    assert "stays as counted: MUG" in await shop.text((await deliver(60)).headers["location"])
+    assert b"Send the form again in" in (await deliver(3)).body
+    await anyio.sleep(130)
+    assert (await deliver(3)).status == 303
+    assert await mugs(shop) == [5, 22, 10]
