@@ -199,7 +199,7 @@ async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
     assert b"Enter a new total" in (await shop.post(COUNT, code="MUG")).body
     await shop.post(COUNT, code="MUG", total="2")
     await shop.post(COUNT, code="MUG")
-    assert cells(await shop.text(COUNT), "lines")[1][:4] == ["Blue mug", "4", "3", "−1"]
+    assert cells(await shop.text(COUNT), "lines")[1][:4] == ["Blue mug MUG", "4", "3", "−1"]
 
 
 async def test_scan_and_search_find_an_item_by_its_barcodes(shop):

@@ -242,6 +242,9 @@ def receive_move_sell_and_undo(day, first, second, third):
 
 
 def count(day, first, second):
+    day.shows("#chosen-location", "shop")
+    day.page.click("#chosen-location")
+    day.page.get_by_role("link", name="All locations").click()
     day.go("Stocktakes")
     day.button("Start a stocktake").click()
     day.page.wait_for_url("**/stocktake?id=*")
