@@ -10,6 +10,7 @@ from typing import Any
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
+from distinv.files.doubts import stays_checked
 from distinv.files.orders.booking import RECORDS_CANCELLATIONS
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.reading.import_rows import FILE_KINDS
@@ -208,6 +209,8 @@ def _take_answers(visit: Visit, upload: UploadedFile) -> None:
     """Apply the answers in the form. A question without a valid answer is asked again."""
     for question_number, question in enumerate(upload.questions):
         chosen = visit.form.get(f"answer-{question_number}")
+        if stays_checked(question) and chosen == str(len(question.answers) - 1):
+            continue  # This answer is preselected, so it must not end the column's checks.
         for answer_number, answer in enumerate(question.answers):
             if chosen == str(answer_number):
                 upload.answered.append((question, answer))
