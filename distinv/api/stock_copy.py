@@ -10,6 +10,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from heapq import nsmallest
 from sys import intern
 from typing import Literal, TypeAlias
@@ -48,6 +49,7 @@ class _Quantities(msgspec.Struct, array_like=True, gc=False):
     waiting: int
 
 
+_folded_word = lru_cache(maxsize=10_000)(folded)
 _encode_into = msgspec.msgpack.Encoder().encode_into
 _decode = msgspec.msgpack.Decoder(_Quantities).decode
 _NEVER_STOCKED = msgspec.msgpack.encode(_Quantities(0, 0, 0, 0, 0))
@@ -94,6 +96,10 @@ class StockCopy:
         """Sorted SKUs with stock on hand, for each location that `stocked` was asked about."""
         self._run_out: dict[str, set[str]] = {}
         """SKUs whose level has nothing available, for each location that was asked about."""
+        self._folded: dict[str, str] = {}
+        """Cache of the searched texts that are not ASCII, which are slow to fold."""
+        self._orders_changed: dict[str, tuple[int, int]] = {}
+        """Position of the last change to each location's orders. "" stands for all locations."""
         self._name_keys: dict[str, tuple[str, str]] = {}
         """Cache of the keys for sorting by name."""
         self._amounts: dict[str, float] = {}
@@ -114,8 +120,11 @@ class StockCopy:
     def apply(self, history: History) -> None:
         """Apply the next history rows. Raises VersionMismatch if a row cannot be decoded."""
         self.is_updating = True
+        self._orders_changed.setdefault("", self.position)
         for row in history.rows:
             for effect in effects_of(row):
+                for location in _order_locations(effect):
+                    self._orders_changed[location] = row.seq, row.number
                 for line in effect.lines:
                     self._put_level(line, row.seq)
                     self._changed[line.sku] = None
@@ -180,6 +189,7 @@ class StockCopy:
         """Remove an item from the indexes before it changes."""
         self._changed[sku] = None
         self._searches.clear()
+        self._folded.pop(sku, None)
         self._name_keys.pop(sku, None)
         for code in _barcodes_of(self.items[sku]) if sku in self.items else ():
             self._barcodes[code].remove(sku)
@@ -241,6 +251,13 @@ class StockCopy:
         if location not in self._levels.get(sku, ()):
             return False
         return self.level(sku, location).available <= 0
+
+    def orders_position(self, location: str) -> tuple[int, int]:
+        """Return a position since which the orders of a location, or of all, look the same."""
+        if not location:
+            return self.position
+        everywhere = self._orders_changed.get("", self.position)
+        return max(everywhere, self._orders_changed.get(location, everywhere))
 
     def scanned(self, code: str) -> list[str]:
         """Return the SKUs that match a scanned code.
@@ -334,12 +351,22 @@ class StockCopy:
         if skus is None:
             skus = list(self.items)
             for word in folded(text).split():
-                skus = [sku for sku in skus if word in folded(f"{sku} {self.items[sku].name}")]
+                skus = [sku for sku in skus if word in self._searched_text(sku)]
             skus = sorted(dict.fromkeys([*skus, *self.scanned(text)]))
         if len(self._searches) >= _SEARCHES_KEPT:
             del self._searches[next(iter(self._searches))]
         self._searches[text] = skus
         return skus
+
+    def _searched_text(self, sku: str) -> str:
+        if sku in self._folded:
+            return self._folded[sku]
+        text = f"{sku} {self.items[sku].name}"
+        if text.isascii():
+            return text.lower()
+        # Names share most of their words.
+        self._folded[sku] = " ".join(map(_folded_word, text.split()))
+        return self._folded[sku]
 
     def _update_shortages(self) -> None:
         for sku in self._changed:
@@ -351,6 +378,18 @@ class StockCopy:
                 if sku in self.reorder_points:
                     self._short["reorder"].add(sku)
         self._changed.clear()
+
+
+def _order_locations(effect: Effect) -> Iterator[str]:
+    """Yield the locations whose list of orders an effect may change, or "" for all."""
+    if effect.item is not None or effect.location is not None or effect.kind == Kind.ARCHIVE:
+        yield ""
+    for line in effect.lines:
+        # A backorder that waits for this level may have other lines anywhere.
+        yield "" if line.waiting else line.location
+    if type(effect.subject) is ReservationRow:
+        for _sku, location, _quantity in (*effect.subject.lines, *effect.subject.fulfilled):
+            yield location
 
 
 def _barcodes_of(item: Item) -> Iterable[str]:

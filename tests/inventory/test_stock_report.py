@@ -444,6 +444,13 @@ def test_reversal_of_an_archived_write_off_is_marked(shop, report, tmp_path, rea
     assert '"count_difference","closing","unknown_entries"' in (tmp_path / "report.csv").read_text()
 
 
+def test_whole_history_needs_no_lookup_of_returned_sales(shop, report, monkeypatch):
+    shop.receive({"A": 10})
+    back = shop.reverse(shop.purchase({"A": 2}), {"A": 1})
+    monkeypatch.delattr("distinv.files.export.assumed_sales.read_command")
+    assert report(since=back.seq) == [{"sku": "A", "opening": 8, "returned": 1, "closing": 9}]
+
+
 def test_undoing_the_reversal_of_an_archived_write_off_is_marked(shop, report):
     shop.receive({"A": 10})
     write_off = shop.ship({"A": 4}, reason="damaged")

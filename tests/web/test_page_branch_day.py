@@ -77,6 +77,11 @@ def correct_an_item(clerk):
 
 def sell_and_take_back(clerk):
     clerk.click("Scan")
+    clerk.click("Move")
+    clerk.enter("location", "main")
+    clerk.page.reload()
+    expect(clerk.page.locator("select[name=location]")).to_have_value("main")
+    clerk.look("04-move")
     clerk.click("Sale")
     clerk.scan(*SIZES)
     clerk.book("Book the sale")

@@ -14,6 +14,7 @@ from test_page import COUNT, KEY, MUG
 from test_page_lists import download, keys
 from test_page_uploads import Browser, multipart
 
+from distinv import Line
 from distinv.credentials import make_claims
 from distinv.wire.keyring import make_credential
 
@@ -35,26 +36,35 @@ def selected(html):
     return set(re.findall(r'<option value="(?:at )?(main|york|leeds)" selected', html))
 
 
+async def upload(browser, location, text, kind="receive"):
+    body = multipart(text.encode(), kind=kind)
+    media = "multipart/form-data; boundary=EDGE"
+    return await browser.open(
+        f"/ui/files?location={location}", "POST", body=body, content_type=media
+    )
+
+
 async def mugs(shop):
     return [(await shop.client.level("MUG", name)).on_hand for name in ("main", "york", "leeds")]
 
 
-async def test_every_link_and_form_keeps_the_location(shop):
+@pytest.mark.parametrize("chosen", ["york", ""])
+async def test_every_link_and_form_keeps_the_location(shop, chosen):
     await shop.client.open_count(location="york")
     await shop.client.record_count(1, {"MUG": 9})
     await shop.client.reserve({"MUG": 1}, location="york")
     await shop.client.purchase({"MUG": 1}, location="york")
-    to_visit = {"/": "/?location=york"}
+    to_visit = {"/": f"/?location={chosen}"}
     visited = {"/ui/locations", "/ui/download"}
     while to_visit:
         path, address = to_visit.popitem()
         visited.add(path)
         html = (await shop.text(address, cookie="distinv-location=leeds")).replace("&amp;", "&")
-        assert selected(html) <= {"york"}, address
+        assert selected(html) <= {"york", chosen or "main"}, address
         for form in re.findall("(?s)<form.*?</form>", html):
-            assert re.search('method="post"[^>]*location=york|name="location"', form), form
+            assert re.search(f'method="post"[^>]*location={chosen}|name="location"', form), form
         for link in re.findall('<a [^>]*href="(/[^"#]*)', html):
-            assert link.count("location=york") == 1, link
+            assert link.count(f"location={chosen}") == 1, link
             if link.partition("?")[0] not in visited:
                 to_visit[link.partition("?")[0]] = link
     assert visited >= {"/ui/order", "/ui/booking", "/ui/stocktake", "/ui/report", "/ui/edit-item"}
@@ -136,6 +146,7 @@ async def test_stock_is_sorted_and_searched_without_accents(shop):
     await shop.client.put_item("A", name="Apron")
     assert keys(await shop.text("/?sort=most"))[0] == "B"
     assert keys(await shop.text("/?sort=name"))[0] == "A"
+    assert keys(await shop.text("/?q=creme")) == ["B"]
 
 
 async def test_name_of_an_item_always_comes_with_its_sku(shop):
@@ -153,9 +164,7 @@ async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings
     browser = Browser(shop.app, sec_fetch_site="same-origin")
 
     async def book(location, text):
-        body = multipart(text.encode(), kind="receive")
-        media = "multipart/form-data; boundary=EDGE"
-        await browser.open(f"/ui/files?location={location}", "POST", body=body, content_type=media)
+        await upload(browser, location, text)
         await browser.press("Book the file")
 
     for location, quantity in ("york", 1), ("leeds", 2), ("", 4):
@@ -183,3 +192,93 @@ async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, pa
     await anyio.sleep(130)
     assert (await deliver(3)).status == 303
     assert await mugs(shop) == [5, 22, 10]
+
+
+async def test_saved_location_wins_over_the_chosen_one(shop):
+    browser = Browser(shop.app)
+    await upload(browser, "", "Artikel,Menge\nMUG,1\n")
+    await browser.press("Read with these columns", location="leeds")
+    await browser.press("Book the file")
+    assert "at leeds, not at york" in await upload(browser, "york", "Artikel,Menge\nMUG,2\n")
+    await browser.press("Book the file")
+    assert await mugs(shop) == [5, 10, 13]
+
+
+async def test_cumulative_orders_stay_at_main(shop):
+    browser = Browser(shop.app)
+    text = "order,sku,quantity\nA1,MUG,1\n"
+    await upload(browser, "", text, "orders")
+    await browser.press("Book the file")
+    assert "at main, not at york" in await upload(browser, "york", text + "A2,MUG,2\n", "orders")
+    await browser.press("Book the file")
+    await upload(browser, "york", "order,sku,quantity\nA2,MUG,1\nY1,MUG,4\n", "orders")
+    await browser.press("Book the valid lines")
+    assert await mugs(shop) == [2, 6, 10]
+
+
+@pytest.mark.parametrize(("first", "second"), [("main", "york"), ("york", "")])
+async def test_earlier_booking_is_completed_at_its_location(shop, first, second):
+    browser = Browser(shop.app)
+    text = "sku,quantity\nMUG,1\n"
+    await upload(browser, first, text)
+    await browser.press("Book the file")
+    assert f"earlier booking was at {first}" in await upload(browser, second, text)
+    assert "Booked before 1" in await browser.press("Complete the earlier booking")
+    await upload(browser, second, text)
+    await browser.press("Book the whole file again")
+    assert await mugs(shop) == [6, 11, 10]
+
+
+async def test_undone_upload_does_not_decide_the_location(shop):
+    browser = Browser(shop.app)
+    text = "sku,quantity\nMUG,1\n"
+    await upload(browser, "leeds", text)
+    await browser.press("Book the file")
+    await shop.client.undo_import(re.search(r"Import id: (\w+)", browser.text)[1])
+    assert "earlier booking was at" not in await upload(browser, "york", text)
+
+
+@pytest.mark.parametrize(("chosen", "kind"), [("york", "move"), ("", "move"), ("", "delivery")])
+async def test_source_or_default_does_not_change_the_choice(shop, chosen, kind):
+    browser = Browser(shop.app)
+    await browser.open(f"/ui/scan?location={chosen}")
+    address = re.search('id="draft" method="post" action="(.*?)"', browser.html)[1]
+    form = f"kind={kind}&location=main&destination=york&code=MUG&key=k"
+    for action, shown in ("book", "main"), ("kind+sale", chosen or "main"):
+        await browser.open(address, "POST", body=f"{form}&do={action}".encode())
+        assert f'data-location="{chosen}"' in browser.html
+        assert browser.cookies.get("distinv-location", "") == chosen
+        assert shown in selected(browser.html)
+
+
+async def test_orders_of_a_branch_are_read_again_only_after_its_changes(shop):
+    async def version():
+        await anyio.sleep(1)
+        return (await shop.get("/ui/orders?location=york")).headers["etag"]
+
+    versions = [await version()]
+    await shop.client.reserve({"MUG": 1}, location="leeds")
+    assert await version() == versions[0]
+    await shop.client.backorder([Line("MUG", 1, "york"), Line("MUG", 99, "leeds")])
+    versions.append(await version())
+    await shop.client.receive({"MUG": 1}, location="leeds")
+    versions.append(await version())
+    await shop.client.reserve({"MUG": 1}, location="york")
+    versions.append(await version())
+    await shop.client.put_item("MUG", name="Cup")
+    assert len({*versions, await version()}) == 5
+
+
+async def test_history_offers_to_search_all_locations(shop):
+    await shop.client.purchase({"MUG": 1}, location="leeds", reference="R1")
+    browser = Browser(shop.app)
+    assert "No movements at york" in await browser.open("/ui/history?reference=R1&location=york")
+    link = re.search('href="([^"]*)">Search all', browser.html)[1]
+    assert "Blue mug" in await browser.open(link.replace("&amp;", "&"))
+
+
+async def test_accented_name_is_folded_once(shop, monkeypatch):
+    await shop.client.put_item("A", name="Crème bowl")
+    await shop.text("/?q=bowl")
+    monkeypatch.delattr("distinv._util.collation.unicodedata")
+    assert keys(await shop.text("/?q=creme")) == ["A"]

@@ -227,7 +227,7 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
                 return route.abort()
         return route.continue_()
 
-    screen.route("**/ui/scan", lose_the_first_answer)
+    screen.route("**/ui/scan*", lose_the_first_answer)
     leader = shop.call(shop.servers.leader)
     shop.call(leader.kill)
     screen.get_by_role("button", name="Book the delivery").dblclick()
@@ -259,7 +259,7 @@ def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen)
     screen.get_by_role("button", name="Sale", exact=True).click()
     sell("Q-0", "MUG")
     expect(screen.locator("#booked")).to_contain_text("Sold")
-    screen.route("**/ui/scan", lambda r: r.abort() if r.request.post_data else r.continue_())
+    screen.route("**/ui/scan*", lambda r: r.abort() if r.request.post_data else r.continue_())
     sell("Q-1", "RARE")
     sell("Q-2", "MUG", "MUG")
     sell("Q-3", "CUP")
@@ -282,7 +282,7 @@ def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen)
 
 def test_duplicated_tab_does_not_book_the_queue_again(shop, screen):
     screen.context.route(
-        "**/ui/scan", lambda r: r.abort() if r.request.post_data else r.continue_()
+        "**/ui/scan*", lambda r: r.abort() if r.request.post_data else r.continue_()
     )
     screen.get_by_label("Delivery note").fill("DN-TWINS")
     for _ in range(2):

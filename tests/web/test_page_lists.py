@@ -336,7 +336,7 @@ async def test_history_is_paged_and_filtered(shop, monkeypatch):
     assert "Damaged" in await shop.text("/ui/history")
     second = link(await shop.text("/ui/history"), "next")
     assert await changes("/ui/history") + await changes(second) == ["−3", "+2 kg", "+1", "+5"]
-    assert link(await shop.text(second), "prev") == "/ui/history"
+    assert link(await shop.text(second), "prev") == "/ui/history?location="
     assert await changes("/ui/history?reference=+DN-1") == ["+2 kg", "+1"]
     assert await changes("/ui/history?sku=036000291452&location=main") == ["−3", "+5"]
     assert await changes(f"/ui/history?to={day - timedelta(2)}&after=x") == []

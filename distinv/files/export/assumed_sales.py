@@ -7,6 +7,7 @@ the entry as unknown.
 
 from __future__ import annotations
 
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import Movement
@@ -23,6 +24,7 @@ class AssumedSales:
     def __init__(self, backend: Backend, after_seq: int) -> None:
         self._backend = backend
         self._after_seq = after_seq
+        self._is_history_whole: bool | None = None
         self._marked: set[int] = set()
         """The seqs of the followed commands that have a mark, which their reversals inherit."""
 
@@ -44,6 +46,11 @@ class AssumedSales:
         """Return whether a command is gone, or leads by reversals to one that is gone."""
         if seq > self._after_seq:
             return seq in self._marked
+        if self._is_history_whole is None:
+            history = await self._backend.query(query_builders.history(None, 1))
+            self._is_history_whole = history.oldest == 0  # An archive or a salvage raises it.
+        if self._is_history_whole:
+            return False
         pending = {seq}
         while pending:
             latest = max(pending)

@@ -23,7 +23,9 @@ def choose(visit: Visit) -> None:
     if not visit.stock.is_loaded:
         return
     in_form = visit.form.get("location")
-    if in_form and in_form != visit.booking_location():
+    if visit.form.get("kind") == "move":  # Its field is the source, which can be another branch.
+        visit.location = visit.query.get("location", usual(visit))
+    elif in_form and in_form != visit.booking_location():
         visit.location = in_form
     elif "location" not in visit.query and _is_arriving(visit):
         visit.location = usual(visit)

@@ -58,7 +58,8 @@ def routes() -> list[PageRoute]:
 
 
 async def _orders(visit: Visit) -> Response:
-    visit.stop_if_unchanged(visit.stock.copy.position)
+    copy = visit.stock.copy
+    visit.stop_if_unchanged(copy.orders_position(visit.location), bool(copy.till_claims))
     return visit.render(
         "orders",
         show=_show(visit),

@@ -98,12 +98,16 @@ class _Screen:
         self.draft = Draft(visit, fields)
         self.settings = {name: fields.get(name, "") for name in _SETTINGS}
         self.settings["key"] = self.settings["key"] or new_key()
-        self.settings["location"] = self.settings["location"] or visit.location
+        self.settings["location"] = fields.get("source") or fields.get("location") or visit.location
         self.kinds = [kind for kind, right in _RIGHTS.items() if visit.may(right)]
 
     def address(self, **more: str) -> str:
         """Return the address of the screen with the settings that outlast a booking."""
-        return with_query(PATH, {name: self.settings[name] for name in _KEPT} | more)
+        query = {name: self.settings[name] for name in _KEPT} | more
+        if query["kind"] == "move":
+            query["source"] = query["location"]
+        query["location"] = self._visit.location
+        return with_query(PATH, query)
 
     def add_scans(self, text: str) -> None:
         """Add one scan per line of text. Raises FormError, naming the scans that had no room."""
@@ -129,6 +133,9 @@ class _Screen:
         """Handle a button that changes the draft or its kind. Unknown buttons do nothing."""
         match action:
             case "kind":
+                leaves_move = self.settings["kind"] == "move" and argument != "move"
+                if leaves_move and self._visit.location:
+                    self.settings["location"] = self._visit.location
                 self.settings["kind"] = argument
             case "remove":
                 self.draft.remove(argument)
@@ -264,7 +271,7 @@ class _Screen:
         if settings["location"] not in visit.locations():
             refused_location = settings["location"]
             settings["location"] = visit.locations()[0]
-        if visit.location:
+        if settings["kind"] != "move" and settings["location"] != visit.booking_location():
             visit.location = settings["location"]
         # Without JavaScript, only the address can bring the lines back from another page.
         back = self.address(**settings, **self.draft.fields())

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 import anyio
 from attrs import define, evolve, field
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from distinv.api.backend import backend_of
@@ -259,7 +259,7 @@ def _check_author(visit: Visit) -> None:
 
 
 async def _sign_out(visit: Visit) -> Response:
-    response = visit.redirect("/", location="")
+    response = RedirectResponse(visit.plain_url("/"), 303)
     visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
     return response
 

@@ -24,6 +24,7 @@ from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
 from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
+from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import MAIN
 from distinv.web.page import upload_layouts
 from distinv.web.page.spreadsheets import separator_of
@@ -38,29 +39,64 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     upload.rejected = None
     upload.questions = ()
     upload.problem = ""
+    upload.earlier_location = ""
     kind = upload.options["kind"]
     # Lists overwrite, so a new upload of the same file is meant to take effect again. Orders are
     # recognized by their references, and with a shared id, Undo would reach an earlier upload too.
     upload.import_id = upload.id if kind in ("set", "items", "orders") else None
     try:
         report = await _import(visit, upload, dry_run=True)
+        if upload.is_location_preset and not upload.follows_earlier_booking:
+            report = await _follow_earlier_orders(visit, upload, report)
     except AnswerNeeded as error:
         upload.questions = error.questions
     except (InvalidRequest, NotFound) as error:
         upload.problem = text_of(error)
     else:
-        upload.was_booked_before = kind in ("receive", "adjust") and await _has_begun(visit, report)
+        upload.was_booked_before = False
+        if kind in ("receive", "adjust"):
+            await _find_earlier_booking(visit, upload, report)
         upload.report = report
         upload.questions = (*report.questions, *report.doubts)
 
 
-async def _has_begun(visit: Visit, report: ImportReport) -> bool:
-    """Return whether one of the keys with which every import begins has been used."""
+async def _follow_earlier_orders(
+    visit: Visit, upload: UploadedFile, report: ImportReport
+) -> ImportReport:
+    """Preview a file at `main` instead of the chosen location if its old orders were sold there."""
+    if not _changed_orders(report) or MAIN not in visit.locations():
+        return report
+    _follow(upload, MAIN)
+    at_main = await _import(visit, upload, dry_run=True)
+    if _changed_orders(at_main) < _changed_orders(report):
+        return at_main
+    upload.follows_earlier_booking = False
+    return await _import(visit, upload, dry_run=True)
+
+
+def _changed_orders(report: ImportReport) -> int:
+    """Count the lines that were rejected because their order was booked differently."""
+    return [error.question.kind for error in report.errors if error.question].count("changed_order")
+
+
+def _follow(upload: UploadedFile, location: str) -> None:
+    upload.review.change({"location": location})
+    upload.is_location_preset = True
+    upload.follows_earlier_booking = True
+
+
+async def _find_earlier_booking(visit: Visit, upload: UploadedFile, report: ImportReport) -> None:
+    """Look up the keys with which every import begins, and note where they have booked."""
+    locations: set[str] = set()
     for number in 0, 1:
         query = query_builders.resolve(f"{report.import_id}:{number}")
-        if (await backend_of(visit.client).query(query)).outcome is not None:
-            return True
-    return False
+        outcome = (await backend_of(visit.client).query(query)).outcome
+        if outcome is not None:
+            upload.was_booked_before = True
+        if isinstance(outcome, Accepted):
+            locations.update(level.location for level in outcome.levels)
+    if len(locations) == 1 and locations.isdisjoint(report.totals):
+        upload.earlier_location = locations.pop()
 
 
 async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
@@ -72,6 +108,11 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     if as_new and not upload.is_resumed:
         upload.import_id = upload.id
         upload.was_booked_before = False
+    elif upload.earlier_location and not upload.is_resumed:
+        _follow(upload, upload.earlier_location)
+        await preview(visit, upload)
+        if upload.report is None:
+            return
     backend = backend_of(visit.client)
     if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
         # An earlier upload of this file has the same id, and Undo must not reach its commands.
@@ -158,10 +199,12 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
 
 
 def _open(upload: UploadedFile, path: Path, locations: Sequence[str]) -> None:
-    """Find the file's layout, and apply the chosen location unless the file names its own."""
+    """Find the file's layout, and apply the chosen location unless the file has its own."""
     review = upload.review
     review.open(path, locations)
-    if not upload.location or review.layout is None:
+    if not upload.location or review.layout is None or upload.follows_earlier_booking:
+        return
+    if review.match and review.match.layout.location:
         return
     if "location" not in review.roles or review.options["kind"] == "count":
         return

@@ -78,7 +78,11 @@ class UploadedFile:
         """Forget all choices. `kind` holds the arguments `kind` and `count` of `import_file`."""
         self.review = LayoutReview(kind, self._layouts)
         self.is_location_preset = False
-        """Whether the layout has `location` only because the visitor works there."""
+        """Whether the layout has `location` for this upload only."""
+        self.earlier_location = ""
+        """The location of an earlier booking of this file, if the preview shows another."""
+        self.follows_earlier_booking = False
+        """Whether the location of an earlier booking has replaced the chosen one."""
         self.answered: list[tuple[Question, Answer]] = []
 
     @property

@@ -285,9 +285,14 @@ class Visit:
 
     def url(self, path: str, /, **query: object) -> str:
         """Return the URL for a view. It keeps the chosen location, unless it names another."""
-        if "location" not in dict(parse_qsl(path.partition("?")[2])):
-            query.setdefault("location", self.location)
-        return self.plain_url(path, **query)
+        if "location" in QueryParams(path.partition("?")[2]):
+            return self.plain_url(path, **query)
+        query.setdefault("location", self.location)
+        url = self.plain_url(path, **query)
+        if query["location"] or not self.has_several_locations():
+            return url
+        # Without the empty parameter, the cookie could replace "All locations".
+        return f"{url}{'&' if '?' in url else '?'}location="
 
     def plain_url(self, path: str, /, **query: object) -> str:
         """Return the URL for a route, with the path prefix. Empty parameters are left out."""

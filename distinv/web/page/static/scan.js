@@ -46,9 +46,14 @@ class ScanScreen {
   constructor(form) {
     this.form = form;
     this.code = form.elements.code;
-    this.url = form.getAttribute("action");
-    this.storageKey = `draft ${this.url} ${form.dataset.owner}`;
+    this.path = form.getAttribute("action").split("?")[0];
+    this.storageKey = `draft ${this.path} ${form.dataset.owner}`;
     this.draft = { fields: fieldsOf(form), steps: [], lines: linesOf(form) };
+  }
+
+  get url() {
+    if (!byId("chosen-location")) return this.path;
+    return `${this.path}?${new URLSearchParams({ location: document.body.dataset.location })}`;
   }
 
   // --- starting ---------------------------------------------------------------------------------
@@ -62,9 +67,10 @@ class ScanScreen {
     const isFromAddress = /[?&]key=/.test(location.search);
     if (givenCodes.length) showAddress(this.url);
     if (stored) {
-      // A list stays at the location for which it was scanned. An empty one follows the choice.
-      if (!hasLines(stored) && document.body.dataset.location) {
-        stored.fields = withFields(stored.fields, { location: document.body.dataset.location });
+      // A list stays at the location for which it was scanned. An empty one follows a new choice.
+      const chosen = document.body.dataset.location;
+      if (!hasLines(stored) && chosen !== (stored.chosen ?? "")) {
+        stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
       this.restore(stored);
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
@@ -172,9 +178,20 @@ class ScanScreen {
 
   // The first location is only a default, so it does not replace "All locations".
   followLocation() {
+    if (this.form.elements.kind.value === "move") return; // Its source can be another branch.
     const field = this.form.elements.location;
     const isChosen = document.body.dataset.location || field.selectedIndex > 0;
     if (field.value && isChosen) chooseLocation(field.value);
+  }
+
+  // Replaces the source of a move with the chosen location.
+  leaveMove() {
+    const { kind, location: field } = this.form.elements;
+    const chosen = document.body.dataset.location;
+    const isOffered = [...(field.options ?? [])].some((option) => option.value === chosen);
+    if (kind.value !== "move" || !isOffered) return;
+    field.value = chosen;
+    this.offerDestinations();
   }
 
   // A move can go to any location except its source.
@@ -202,6 +219,7 @@ class ScanScreen {
       if (!isRepeated) this.draft.steps.push({ do: action });
       return;
     }
+    if (verb === "kind" && argument !== "move") this.leaveMove();
     if (verb === "kind") this.showKind(argument);
     if (verb === "remove") this.form.querySelector(`#draft-lines [data-key="${argument}"]`).remove();
     if (verb === "clear") this.startDraft();
@@ -299,7 +317,7 @@ class ScanScreen {
 
   save() {
     this.followLocation();
-    const isStored = store(this.storageKey, this.draft);
+    const isStored = store(this.storageKey, { ...this.draft, chosen: document.body.dataset.location });
     if (!isStored) store(this.storageKey, null); // A reload must not bring back lines that were booked.
     this.showProgress();
   }
