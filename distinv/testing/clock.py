@@ -15,15 +15,21 @@ from typing import Any, ClassVar, Literal
 import anyio
 
 from distinv._util import clock as machine
-from distinv.client import backend, client, lending
+from distinv.client import backend, client, follower_pages, lending, live
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
 from distinv.files.booking import pacing
 from distinv.runtime import driver, startup, workers
 from distinv.runtime.maintenance import download
 from distinv.testing.virtual_loop import jumping_loop
+from distinv.till import bookkeeper as till_bookkeeper
+from distinv.till import clock as till_clock
 
 _READERS = (
+    follower_pages,
+    live,
+    till_bookkeeper,
+    till_clock,
     machine,
     download,
     driver,

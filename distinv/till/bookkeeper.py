@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from distinv._util.clock import monotonic_s
+from distinv._util.clock import monotonic_us
 from distinv.api.history.counts import LatestCount
 from distinv.api.history.reading import latest_seq
 from distinv.config import SECOND
@@ -58,12 +58,12 @@ class Bookkeeper:
     async def run_in_background(self) -> float:
         """Do the work that is due, and return the seconds until there may be more."""
         try:
-            await self.run(polls=monotonic_s() >= self._poll_at_s)
+            await self.run(polls=_now_s() >= self._poll_at_s)
         except Exception as error:  # Nobody else would see it, and it may pass.
             self._on_failure(error)
         if self.obstacle is not None:
             return _RETRY_REJECTED_S if isinstance(self.obstacle, Rejected) else _RETRY_S
-        return max(0.0, self._poll_at_s - monotonic_s())
+        return max(0.0, self._poll_at_s - _now_s())
 
     async def run(self, *, polls: bool = True) -> None:
         """Book the new receipts, and with `polls` the waiting ones. Only the journal can raise."""
@@ -221,14 +221,14 @@ class Bookkeeper:
         # A daily reading stays ahead of any archive, and a new process may have new rights.
         reads_all = self._has_passed(_DAY_US, self._reviewed_us)
         while True:
-            began_s = monotonic_s()
+            began_s = _now_s()
             has_moved = await self._poll_once(reads_all=reads_all)
             if reads_all:
                 self._reviewed_us = self._context.clock.local_us()
             if not has_moved:
                 break
             reads_all = False
-        now_s = monotonic_s()
+        now_s = _now_s()
         self._poll_at_s = now_s + max(_POLL_S, _POLL_PAUSE_FACTOR * (now_s - began_s))
 
     async def _poll_once(self, *, reads_all: bool) -> bool:
@@ -274,3 +274,7 @@ class Bookkeeper:
             if clock.is_current and await booking.try_claim(situation):
                 return
         await booking.settle()
+
+
+def _now_s() -> float:
+    return monotonic_us() / SECOND

@@ -134,7 +134,7 @@ async def test_running_watch_long_polls_any_server_and_pauses_between_failures(b
         "linearizable": False,
         "min_seq": 0,
         "patience_us": SECOND,
-        "may_extend": False,
+        "may_extend": True,
         "is_cheap": False,
     }
     assert anyio.current_time() == pytest.approx(2 * RETRY_AFTER)
