@@ -27,6 +27,11 @@ async def archived_to(backend: Backend) -> int:
     return (await backend.query(query_builders.history((0, 0), 1))).archived_to
 
 
+async def is_known_whole(backend: Backend) -> bool:
+    """Return whether no command is archived or lost. A very long history cannot show that."""
+    return (await backend.query(query_builders.history(None, 1))).oldest == 0
+
+
 async def is_archived(backend: Backend, time_us: int) -> bool:
     """Return whether the archive reaches up to a time."""
     since = datetime_of(max(0, time_us))

@@ -7,11 +7,10 @@ the entry as unknown.
 
 from __future__ import annotations
 
-from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import Movement
-from distinv.api.history.reading import read_command
+from distinv.api.history.reading import is_known_whole, read_command
 from distinv.inventory.protocol.causes import RETURNED, SOLD, UNKNOWN
 
 ASSUMED = "assumed"
@@ -47,8 +46,7 @@ class AssumedSales:
         if seq > self._after_seq:
             return seq in self._marked
         if self._is_history_whole is None:
-            history = await self._backend.query(query_builders.history(None, 1))
-            self._is_history_whole = history.oldest == 0  # An archive or a salvage raises it.
+            self._is_history_whole = await is_known_whole(self._backend)
         if self._is_history_whole:
             return False
         pending = {seq}
