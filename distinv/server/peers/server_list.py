@@ -153,6 +153,12 @@ class ServerList:
                 self._sent_to_clients = None
                 self._sent_to_peers.clear()
 
+    def recheck_unreachable(self) -> None:
+        """Look for a server that is back. Followers notice no cut to one that is listed as down."""
+        sent = self._sent_to_clients
+        if sent is not None and any(info.role == "unreachable" for info in sent.servers):
+            self.is_changed = True
+
     def push(self, now: int) -> None:
         """Send the list to clients and peers whose copy is outdated, at the end of a turn."""
         self.is_changed = False

@@ -385,6 +385,7 @@ class Repair:
         # Without a leader, a server that is cut off cannot be told from one that has stopped.
         running = list(survey.servers) if self._node.leader is None else survey.running()
         self._server_list.contacts.count(running, now)
+        self._server_list.recheck_unreachable()
         report = self._own_report(survey)
         self._reported_index = report.applied
         for server in survey.servers.values():
