@@ -230,11 +230,12 @@ def test_restore_until_prints_what_is_kept_and_dropped(
 ) -> None:
     backup = str(tmp_path / "backup")
     distinv("backup", backup, "--data", str(node.data_dir))
-    kept, dropped = distinv(
+    kept, dropped, advice = distinv(
         "restore", backup, "--data", str(tmp_path / "a"), "--until", "2"
     ).out.splitlines()
     assert kept.startswith(f"restored cluster '{node.cluster}' up to seq 1 (20")
     assert dropped.startswith("dropped 1 later command; the backup ends at seq 2 (20")
+    assert advice.startswith("Start this server first.")
     ran = distinv("restore", backup, "--data", str(tmp_path / "b"), "--until", "2", "--json")
     assert ran.json["dropped"]["commands"] == 1
     ran = distinv("restore", backup, "--data", str(tmp_path / "c"), "--until", "2999-01-31T08:00")
