@@ -172,6 +172,8 @@ class Server(Host):
             self.apply_next()
         turn = engine.end_turn(now)
         self.lines += turn.lines
+        # A removal counts as saved at once, although this host forgets it at a restart.
+        engine.node.abstention.is_saved = engine.node.abstention.since is not None
         if turn.write is not None:
             staged = self.storage.stage(turn.write.records)
             self._durable_at = max(self._durable_at, now + self.sync_us)

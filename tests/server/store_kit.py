@@ -185,6 +185,7 @@ class Rig:
             is_changed=False,
             changed=self._records("list_changed"),
             contacts=Mock(unheard=tuple),
+            recheck_unreachable=lambda: None,
         )
         self.repair = Repair(
             self.context, self.clients, self.applier, self.maintenance, self.server_list

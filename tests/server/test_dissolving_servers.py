@@ -112,7 +112,10 @@ def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -
     network.recorded = []
     network.run(MINUTE_US)
     beacons = 2 * MINUTE_US // one.config.timing.beacon_us
-    assert len(network.recorded) < 3 * beacons, "they must not keep answering each other"
+    sent = [data for _, _, data in network.recorded if b"leader" in data or b"follower" in data]
+    assert len(sent) < 3 * beacons, "they must not keep answering each other"
+    probes_and_replies = len(network.recorded) - len(sent)
+    assert probes_and_replies <= 2 * beacons
     network.run(4 * MINUTE_US)
     assert not has_dissolved(one)
     assert not has_dissolved(other)
