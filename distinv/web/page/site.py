@@ -177,7 +177,9 @@ class Site:
                 claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
                 _check_author(visit)
-                await self._wait_for_stock()
+                # A form needs no claims, so an outage must not hold it up for their sake.
+                if not visit.form or not self._stock.is_loaded:
+                    await self._wait_for_stock()
                 chosen_location.choose(visit)
                 dates_entries = visit.route.section in ("scan", "stocktakes")
                 if dates_entries and self._stock.is_current:
