@@ -1,4 +1,4 @@
-"""What a layout records about the doubts and the new columns that a person has or has not seen.
+"""A layout's record of which doubts and new columns a person has seen.
 
 Confirming a preview gives most doubts their last answer. For a recognized column, that answer would
 also end the checks that can stop a later file. Such a doubt is therefore only *acknowledged*.

@@ -32,7 +32,7 @@ def anyio_backend(virtual_time, monkeypatch):
 
 
 def listing(cluster, number, listed=0, *, at=None, **settings):
-    """Return a server that is told the address of only one server."""
+    """Return a server that lists the address of only one server."""
     port = 5000 + (number if at is None else at)
     servers = [f"127.0.0.1:{5000 + listed}"]
     return cluster.server(
