@@ -26,6 +26,7 @@ async def measure(shop: Shop, receipts: int) -> dict[str, float]:
         servers.blocking_client() as inventory,
         Till(inventory, journal.stem, journal=journal, background=False, clock=clock) as till,
     ):
+        till.sync()  # The till knew the inventory before the outage.
         for number in range(receipts):
             till.sell(number, lines_of(number))
     with ProcessPoolExecutor(1, get_context("spawn")) as process:

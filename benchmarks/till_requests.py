@@ -58,8 +58,10 @@ async def after_outage(
     earlier = await shop.booked()
     clock = Clock(behind_s=age_s)
     open_till = till_opener(shop, inventory, clock)
-    with ExitStack() as stack, counting(inventory) as requests:
+    with ExitStack() as stack:
         till = stack.enter_context(open_till())
+        till.sync()  # The till knew the inventory before the outage.
+        requests = stack.enter_context(counting(inventory))
         for number in range(receipts):
             till.sell(number, lines_of(number))
         clock.behind_s = 0

@@ -34,6 +34,7 @@ from distinv.errors import (
     TooManyKeys,
     Unavailable,
 )
+from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import Receipt, datetime_of
 from distinv.till import situation as steps
 from distinv.till.context import LOGGER, Context
@@ -50,7 +51,11 @@ _REJECTIONS_MAX = 3
 
 _DECIDE = "If these lines are missing, call `book_anyway`, and otherwise `dismiss`."
 _MAY_BE_ARCHIVED = f"The receipt may have been booked and archived. Search the archive. {_DECIDE}"
-_MAY_BE_REFLECTED = f"The inventory was replaced, and its stock may reflect the receipt. {_DECIDE}"
+_MAY_BE_REFLECTED = (
+    "The inventory was replaced, restored or archived, and its stock may reflect the receipt. "
+    f"{_DECIDE}"
+)
+_PREDATES_INVENTORY = f"The inventory is newer than the receipt, and may reflect it. {_DECIDE}"
 _NUMBER_REUSED = Wait(
     "person",
     "The inventory has other goods under this receipt's number. Dismiss the receipt, and enter it "
@@ -144,8 +149,12 @@ class Booking:
     async def _doubt(self, reading: Reading) -> str:
         if self._knows_all_commands and not reading.has_lost_claim:
             return ""
-        if self.entry.inventory != self._context.journal.position.inventory:
+        position = self._context.journal.position
+        if self.entry.inventory != position.inventory:
             return _MAY_BE_REFLECTED
+        # A journal that was copied before its first contact knows of no earlier inventory.
+        if not self.entry.checked_seq and self.time_us < position.began_us - GRACE_US:
+            return _PREDATES_INVENTORY
         if await may_be_archived(self._context, self.entry, reading):
             return _MAY_BE_ARCHIVED
         return ""

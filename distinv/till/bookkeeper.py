@@ -14,15 +14,14 @@ from distinv.till.booking import Booking
 from distinv.till.context import LOGGER, Context
 from distinv.till.continuity import follow_history
 from distinv.till.journal_file import JournalError
-from distinv.till.records import Entry, State, Trace
+from distinv.till.ledger_search import LedgerSearch
+from distinv.till.records import KEPT_US, Entry, State, Trace
 from distinv.till.shelf import Age, Shelf, read_counts, read_shelf
 from distinv.till.situation import WAIT_FOR_TIME
 from distinv.till.traces import ClaimWatch, read_entries
 
 _HOUR_US = 3_600 * SECOND
 _DAY_US = 24 * _HOUR_US
-KEPT_US = 90 * _DAY_US
-"""The time for which a booked receipt stays in the journal."""
 _FRESH_US = SECOND
 """An online till does not look for a count that is even younger than this."""
 _PAGE_RECEIPTS = 50
@@ -53,7 +52,7 @@ class Bookkeeper:
         self._pruned_us: int | None = None
         self._poll_at_s = 0.0
         self._polled_seq = 0
-        self._is_journal_checked = False
+        self._search: LedgerSearch | None = None
 
     async def run_in_background(self) -> float:
         """Do the work that is due, and return the seconds until there may be more."""
@@ -69,6 +68,10 @@ class Bookkeeper:
         """Book the new receipts, and with `polls` the waiting ones. Only the journal can raise."""
         try:
             await self._follow_history()
+            if self._search is None:
+                self._search = LedgerSearch(self._context)
+            if polls:
+                await self._search.advance()
             await self._book_new()
             await self._book_due()
             if polls:
@@ -103,8 +106,7 @@ class Bookkeeper:
 
     async def _follow_history(self) -> None:
         if self._has_passed(_HOUR_US, self._followed_us):
-            await follow_history(self._context, checks_journal=not self._is_journal_checked)
-            self._is_journal_checked = True
+            await follow_history(self._context, is_first_contact=self._search is None)
             self._polled_seq = 0
             self._offline_id = await self._context.on_disk(self._journal.newest_id)
             self._followed_us = self._context.clock.local_us()
@@ -203,8 +205,7 @@ class Bookkeeper:
         entry = booking.entry
         if entry.state is not State.NEW or not self._confirmed_id:
             return False
-        lacked_us = self._journal.position.lacked_receipts_us
-        if lacked_us is not None and booking.time_us - lacked_us < KEPT_US:
+        if self._journal.position.may_lack_receipts(booking.time_us):
             return False
         if self._knows_all_commands(entry):
             return self._confirmed_id > self._journal.inherited_id

@@ -7,22 +7,17 @@ Seqs alone would not do, because a copied store reuses them.
 from __future__ import annotations
 
 from enum import Enum, auto
-from functools import partial
 
 from msgspec.structs import replace
 
-from distinv.api import paging, query_builders
-from distinv.api.arguments import time_us_of
+from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.api.history.reading import archived_to, read_command
+from distinv.api.history.reading import archived_to, is_archived, read_command
 from distinv.errors import Unavailable
 from distinv.inventory.protocol.queries import History
-from distinv.model import LedgerEntry
 from distinv.till.context import LOGGER, Context
 from distinv.till.journal import Fork
-from distinv.till.records import NOTE_PREFIX, Mark
-
-_SEARCHED_PAGES = 3
+from distinv.till.records import Mark
 
 
 class _Finding(Enum):
@@ -35,7 +30,7 @@ async def last_mark(backend: Backend) -> Mark:
     return _end_of(await backend.query(query_builders.history(None, 1)))
 
 
-async def follow_history(context: Context, *, checks_journal: bool) -> None:
+async def follow_history(context: Context, *, is_first_contact: bool) -> None:
     """Adopt the servers' history, and reopen the receipts that it may have lost."""
     journal = context.journal
     start = await context.backend.query(query_builders.history((0, 0), 1))
@@ -43,58 +38,35 @@ async def follow_history(context: Context, *, checks_journal: bool) -> None:
     position = journal.position
     now_us = context.clock.stamp().time_us
     fork = None
-    if await _has_changed(context, start):
+    known_to = position.last.seq
+    if await _has_changed(context, start, is_first_contact):
         complete_from = start.oldest - 1 if start.archived_to else start.oldest
         fork = await _find_fork(context, first, complete_from=complete_from)
         inventory = position.inventory + 1 if fork is None else fork.inventory
+        known_to = 0 if fork is None else fork.seq
         position = replace(position, inventory=inventory)
         LOGGER.warning("%s: %s", context.name, _explanation(fork))
-    elif checks_journal and (lacked := await _find_lacked_receipt(context, start.archived_to)):
-        position = replace(position, lacked_receipts_us=time_us_of(lacked.at))
-        LOGGER.warning(
-            "the journal lacks the booked receipt %r, so it is new or an older copy; make sure "
-            "that no other till has this name, and that no receipt number is used again",
-            lacked.reference,
-        )
-    position = replace(position, last=await last_mark(context.backend), cluster=start.cluster)
+    if is_first_contact and (position.searched_to is None or known_to < position.searched_to):
+        position = replace(position, searched_to=known_to)
+    position = replace(
+        position,
+        last=await last_mark(context.backend),
+        cluster=start.cluster,
+        began_us=0 if start.archived_to else first.time_us,
+    )
     await context.on_disk(journal.move_to, position, first, now_us, fork)
 
 
-async def _has_changed(context: Context, start: History) -> bool:
+async def _has_changed(context: Context, start: History, is_first_contact: bool) -> bool:
+    """Return whether the history may lack the till's last step."""
     position = context.journal.position
     finding = await _look_for(context.backend, position.last)
     if finding is not _Finding.ARCHIVED:
         return finding is _Finding.ABSENT
-    if not start.cluster:
-        LOGGER.warning(
-            "%s: the store has been archived since its last use by this till; if it was also "
-            "restored in that time, look for the till's last receipts in the archive",
-            context.name,
-        )
-    return start.cluster != position.cluster
-
-
-async def _find_lacked_receipt(context: Context, archived_to: int) -> LedgerEntry | None:
-    """Look for receipts that the till has booked since this copy of its journal was last used.
-
-    Those follow soon after the last mark. For a new journal, they are near the ledger's end.
-    """
-    last_seq = context.journal.position.last.seq
-    prefix = context.reference("")
-    since = max(last_seq, archived_to) + 1
-    listing = partial(
-        query_builders.ledger, location=context.location, since=since, newest_first=not last_seq
-    )
-    pages = paging.pages(context.backend, listing)
-    for _ in range(_SEARCHED_PAGES):
-        for entry in await anext(pages, None) or ():
-            reference = entry.reference or ""
-            if (entry.note or "").startswith(NOTE_PREFIX) and reference.startswith(prefix):
-                number = reference.removeprefix(prefix)
-                known = await context.on_disk(context.journal.find, number)
-                if known is None or known.id > context.journal.inherited_id:
-                    return entry
-    return None
+    if start.cluster != position.cluster:
+        return True
+    # A store has no id that a restore would change, but nobody can replace it while it is open.
+    return not start.cluster and is_first_contact
 
 
 async def _first_mark(backend: Backend, start: History) -> Mark:
@@ -143,11 +115,21 @@ async def _look_for(backend: Backend, mark: Mark) -> _Finding:
 async def _look_for_command(backend: Backend, mark: Mark) -> _Finding:
     command = await read_command(backend, mark.seq)
     if command is None:
-        return _Finding.ARCHIVED if await archived_to(backend) >= mark.seq else _Finding.ABSENT
+        return await _look_for_archived_command(backend, mark)
     references = {effect.about.reference for effect in command.effects}
     if command.time_us == mark.time_us and mark.reference in references:
         return _Finding.PRESENT
     return _Finding.ABSENT
+
+
+async def _look_for_archived_command(backend: Backend, mark: Mark) -> _Finding:
+    """The inventory still knows the seq and the time of its last archived command."""
+    last_seq = await archived_to(backend)
+    if last_seq > mark.seq:
+        return _Finding.ARCHIVED
+    if last_seq < mark.seq or await is_archived(backend, mark.time_us + 1):
+        return _Finding.ABSENT
+    return _Finding.PRESENT if await is_archived(backend, mark.time_us) else _Finding.ABSENT
 
 
 def _explanation(fork: Fork | None) -> str:
@@ -159,6 +141,6 @@ def _explanation(fork: Fork | None) -> str:
     if fork.is_traceable:
         return "the inventory was restored from a backup; booking the lost receipts again"
     return (
-        "the inventory's history has changed, and may reflect receipts that it does not show; "
+        "the inventory may have been restored, and may reflect receipts that it does not show; "
         "those wait for a person"
     )

@@ -151,6 +151,12 @@ class Journal:
                 database.execute("UPDATE till SET position = ?", (_json(position),))
             self.position = position
 
+    def save_position(self, position: Position) -> None:
+        with self.file.lock:
+            with self.file.transaction(synced=False) as database:
+                database.execute("UPDATE till SET position = ?", (_json(position),))
+            self.position = position
+
     # --- rows ---------------------------------------------------------------------------------
 
     def _select(self, condition: str, *values: object) -> list[Entry]:

@@ -10,9 +10,13 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from distinv.config import SECOND
+
 Units: TypeAlias = Counter[str]
 WaitsFor: TypeAlias = Literal["servers", "time", "stock", "catalog", "sale", "person"]
 
+KEPT_US = 90 * 24 * 3_600 * SECOND
+"""The time for which a booked receipt stays in the journal."""
 UNKNOWN_INVENTORY = 0
 """The `Entry.inventory` of a receipt that the current inventory may or may not reflect."""
 
@@ -173,6 +177,16 @@ class Position(_Record, frozen=True):
     """The cluster's id, which every restore changes, or 0 for a store."""
     lacked_receipts_us: int | None = None
     """The time of a booked receipt of this till that the journal lacks, if one was found."""
+    searched_to: int | None = None
+    """The seq after which the ledger must still be searched for such a receipt, or None."""
+    began_us: int = 0
+    """The time of the inventory's first command, or 0 if that is archived."""
+
+    def may_lack_receipts(self, now_us: int) -> bool:
+        """Return whether a number that is new to the journal may have been booked."""
+        if self.searched_to is not None:
+            return True
+        return self.lacked_receipts_us is not None and now_us - self.lacked_receipts_us < KEPT_US
 
 
 def total(parts: Iterable[Mapping[str, int]]) -> Units:

@@ -116,6 +116,7 @@ def test_older_journal_does_not_book_an_archived_receipt_again(shop, till):
 
 
 def test_partly_archived_receipt_continues(shop, till):
+    shop.cluster_id = 7
     sell(till, 1, MUG=12, NEW=1)
     shop.stock(LAMP=1)
     shop.archive()
@@ -162,14 +163,18 @@ def test_journal_that_lacks_receipts_checks_every_number(shop, till, is_lost):
     assert (till.waiting(), shop.on_hand()) == ({}, 7)
 
 
-def test_receipts_wait_for_a_person_if_another_cluster_has_archived_their_time(shop, till):
+@pytest.mark.parametrize("cluster_id", [0, 7], ids=["store", "cluster"])
+@pytest.mark.parametrize("commands", [1, 20])
+def test_receipts_wait_for_a_person_if_a_restored_inventory_has_archived_their_time(
+    shop, till, cluster_id, commands
+):
     backup = shop.back_up()
     sell(till, 1, MUG=2)
     shop.replace_store(backup)
-    for _ in range(20):
+    for _ in range(commands + 1):  # The till has also measured the time.
         shop.store.put_item("LAMP")
     shop.archive()
-    shop.cluster_id = 7
+    shop.cluster_id = cluster_id
     till.sync()
     assert till.waiting() == {"1": ("person", {"MUG": 2})}
 
@@ -183,3 +188,84 @@ def test_older_journal_checks_receipts_that_are_repeated_before_it_connects(shop
     till.sell(1, {"MUG": 2})
     assert till.sync()
     assert shop.on_hand() == 7
+
+
+@pytest.mark.parametrize("proof", ["cluster id", "open store", "last command", "later contact"])
+def test_archive_is_not_taken_for_a_restore(shop, till, proof):
+    if proof == "cluster id":
+        shop.cluster_id = 7
+    sell(till, 1, MUG=2)
+    if proof != "last command":
+        shop.stock(MUG=1, LAMP=1)
+    if proof == "later contact":
+        till.sync()
+    on_hand = shop.on_hand()
+    shop.archive()
+    if proof != "open store":
+        till.restart()
+    assert till.sync()
+    assert shop.on_hand() == on_hand
+
+
+def test_journal_from_before_the_first_contact_does_not_book_in_a_newer_inventory(shop, till):
+    till.sell(1, {"MUG": 3})
+    copy = till.restart()
+    till.sync()
+    shop.wait(HOUR)
+    shop.replace_store()
+    shop.stock(MUG=7)
+    till.restart(copy)
+    sell(till, 2, MUG=1)
+    assert (till.waiting(), shop.on_hand()) == ({"1": ("person", {"MUG": 3})}, 6)
+    till.book_anyway(1)
+    assert till.sync()
+    assert shop.on_hand() == 3
+
+
+def trade_elsewhere(shop):
+    for _ in range(30):
+        shop.store.receive({"VASE": 1})
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("syncs", [1, 20])
+def test_repeated_receipt_is_found_deep_in_the_ledger(shop, till, monkeypatch, is_lost, syncs):
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
+    till.sync()
+    copy = b"" if is_lost else till.restart()
+    trade_elsewhere(shop)
+    sell(till, 1, MUG=2)
+    trade_elsewhere(shop)
+    shop.wait(9 * DAY)
+    till.restart(copy)
+    for _ in range(syncs):
+        till.sync()
+    till.restart()
+    sell(till, 2, MUG=1)
+    sell(till, 1, MUG=2)
+    assert (till.waiting(), shop.on_hand()) == ({}, 7)
+
+
+def test_older_journal_finds_a_repeated_receipt_in_a_new_inventory(shop, till):
+    sell(till, 1, MUG=1)
+    copy = till.restart()
+    shop.replace_store()
+    shop.stock(MUG=9)
+    sell(till, 2, MUG=2)
+    shop.wait(9 * DAY)
+    till.restart(copy)
+    sell(till, 3, MUG=1)
+    sell(till, 2, MUG=2)
+    assert (till.waiting(), shop.on_hand()) == ({}, 6)
+
+
+def test_new_till_needs_one_request_once_it_has_searched_90_days(shop, till, monkeypatch):
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
+    for _ in range(3):
+        shop.wait(91 * DAY)
+        trade_elsewhere(shop)
+    for number in range(8):
+        before = till.connection.requests
+        till.sell(number, {"MUG": 1})
+        assert till.sync()
+    assert till.connection.requests == before + 1
