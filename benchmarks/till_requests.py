@@ -84,7 +84,7 @@ async def entries_while_waiting(shop: Shop, inventory: InventoryClient) -> dict[
         for number in range(10):
             till.sell(f"stock-{number}", {"SOLD-OUT": 1})
             till.sell(f"catalog-{number}", {"UNKNOWN": 1})
-            till.take_back(f"sale-{number}", {BAG: 1}, sale="till:absent:1")
+            till.take_back(f"sale-{number}", {BAG: 1}, sale="distinv-till:absent:1")
         till.sync()
         entries["running"] = await _entries_of_syncs(shop, till)
     with open_till() as till:

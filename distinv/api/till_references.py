@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-_PREFIX = "till:"
+_PREFIX = "distinv-till:"
+"""A plain `till:` could be the start of references that a shop already uses for its orders."""
 
 
 def reference_of(till: str, number: str) -> str:

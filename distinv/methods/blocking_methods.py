@@ -391,8 +391,8 @@ class BlockingInventory:
         The signal is repeated if the goods are taken away and come back, or if the order is changed and
         is still ready.
 
-        A job that serves backorders must skip references that start with `till:` or `checkout:`,
-        because a `Till` or a `Checkout` completes its own.
+        A job that serves backorders must skip references that start with `distinv-till:` or
+        `checkout:`, because a `Till` or a `Checkout` completes its own.
 
         Args:
             lines: Quantities to order, as a mapping from SKU to quantity, a `Line`, or a sequence of

@@ -7,7 +7,7 @@ from documents import DOCS, blocks
 
 from distinv import InventoryStore
 
-REFERENCES = ["checkout:web:1", "order-2", None, "till:front:4"]
+REFERENCES = ["checkout:web:1", "order-2", None, "distinv-till:front:4"]
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,7 @@ def test_journal_has_one_process_and_survives_its_kill(path, open_till):
     )
     command = [sys.executable, "-c", program, path]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        assert process.stdout.readline().strip() == b"till:till-7:1"
+        assert process.stdout.readline().strip() == b"distinv-till:till-7:1"
         with pytest.raises(StorageError, match=r"in use by another Till \(pid"):
             open_till()
         process.kill()

@@ -28,7 +28,7 @@ def anyio_backend():
 
 @pytest.fixture(params=["waiting", "committed"])
 async def claim(shop, request):
-    claim = await shop.client.backorder({"MUG": 2}, reference="till:front:7")
+    claim = await shop.client.backorder({"MUG": 2}, reference="distinv-till:front:7")
     if request.param == "committed":
         return await shop.client.commit(claim)
     return claim
@@ -124,7 +124,9 @@ async def test_first_page_of_a_new_app_shows_old_claims(shop, claim, is_loaded):
 
 
 async def test_rejection_does_not_call_a_claim_an_order(shop):
-    await shop.client.commit(await shop.client.backorder({"MUG": 4}, reference="till:front:7"))
+    await shop.client.commit(
+        await shop.client.backorder({"MUG": 4}, reference="distinv-till:front:7")
+    )
     await shop.stock.catch_up()
     answer = await shop.post(MUG, action="adjust", quantity="2", key="a")
     assert f"Some of these goods are {WORDS}".encode() in answer.body
@@ -136,9 +138,9 @@ async def test_claims_do_not_crowd_orders_out_of_the_list(shop, monkeypatch):
     monkeypatch.setattr(listing, "ROWS", 2)
     ids = []
     for number in range(3):
-        claim = calls.backorder({"FLOUR": 1}, reference=f"till:front:{number}")
+        claim = calls.backorder({"FLOUR": 1}, reference=f"distinv-till:front:{number}")
         await shop.client.execute([claim] * 30)
-        ids.append(str((await shop.client.backorder({"MUG": 1}, reference="till:5")).id))
+        ids.append(str((await shop.client.backorder({"MUG": 1}, reference="till:front:5")).id))
     for show, expected in ("open", ids), ("waiting", ids), ("all", ids[::-1]):
         html = await shop.text(f"/ui/orders?show={show}")
         assert keys(html) == expected[:2]

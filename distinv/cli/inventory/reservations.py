@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 _STILL_WAITING = (
     "The backorder keeps waiting; `distinv watch --kind backorder_ready` reports when its goods "
-    "are there. If its reference starts with till: or checkout:, leave it to that program."
+    "are there. If its reference starts with distinv-till: or checkout:, leave it to that program."
 )
 _REVIEW = "Nothing was changed; `distinv reservations {reservation}` shows what is open."
 _ONLY_INCREASE = "Only the increase is counted; the reservation is unchanged."

@@ -41,8 +41,9 @@ _OPTIONAL_COLUMNS = frozenset({"waiting", "superseded", "barcodes", "occurred_at
 """Columns that `show` prints only if a row has a value for them."""
 _OPEN_STATES = ("held", "committed", "waiting")
 _ABOUT_CLAIMS = (
-    "note: open units with a reference till:NAME:NUMBER are sold, but not in the books. Do not "
-    "commit or fulfill them. Enter the missing delivery or count the item, and the till books them."
+    "note: open units with a reference distinv-till:NAME:NUMBER are sold, but not in the books. "
+    "Do not commit or fulfill them. Enter the missing delivery or count the item, and the till "
+    "books them."
 )
 
 
