@@ -28,16 +28,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {
-    "messages.Beacon.has_data",
-    "messages.ServerInfo.abstains",
-    "messages.Servers.namesakes",
-    "messages.StatusReply.namesakes",
-    "outcomes.ReservationRow.memo",
-    "queries.Numbers",
-    "queries.ReversalsQuery",
-    "queries.SellableQuery",
-}
+UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
@@ -50,8 +41,9 @@ FEATURES = {
     5: "CHECKS_REJECTIONS EARLIEST_SHELF INHERITANCE_INDEX LANDMARKS LEDGER_FACTS OWNED_ITEMS "
     "HEIR_INDEX PROGRESS_REPORTS STAGED_REMOVAL TRUSTED_SIGNALS",
     6: "REASONS_IN_ANY_CASE SHORT_READS",
+    7: "BEACONS_SHOW_DATA REVERSALS_QUERY",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8, 7: 9}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 

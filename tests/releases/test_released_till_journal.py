@@ -1,0 +1,53 @@
+"""A released till's journal opens whole."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from distinv import InvalidRequest, InventoryStore
+from distinv.sync import Till
+from distinv.till.records import Mark, Position, Progress, Sale, Stamp
+
+CLASSES = {
+    "SELECT position FROM till": Position,
+    "SELECT sale FROM receipts": Sale,
+    "SELECT stamp FROM receipts": Stamp,
+    "SELECT progress FROM receipts": Progress,
+    "SELECT mark FROM marks": Mark,
+}
+
+
+@pytest.fixture
+def journal(tmp_path):
+    path = tmp_path / "till.db"
+    with closing(sqlite3.connect(path)) as database:
+        database.executescript(Path(__file__).with_name("till_journal_1.sql").read_text("utf-8"))
+    return path
+
+
+def test_journal_keeps_its_open_receipts_and_its_numbers(journal):
+    with (
+        InventoryStore() as store,
+        Till(store, "till-1", journal=journal, background=False) as till,
+    ):
+        assert [(each.reference, each.waits_for, each.lines) for each in till.unbooked()] == [
+            ("distinv-till:till-1:3", "stock", {"VASE": 1}),
+            ("distinv-till:till-1:4", "catalog", {"LAMP": 1}),
+            ("distinv-till:till-1:6", "servers", {"MUG": 1}),
+        ]
+        with pytest.raises(InvalidRequest, match="already has another receipt"):
+            till.sell(1, {"MUG": 9})
+
+
+def test_no_stored_field_is_ignored(journal):
+    with closing(sqlite3.connect(journal)) as database:
+        for query, kind in CLASSES.items():
+            for (text,) in database.execute(query):
+                value = msgspec.json.decode(text, type=kind)
+                assert json.loads(msgspec.json.encode(value)) == json.loads(text)
