@@ -94,6 +94,14 @@ class Backend(ABC):
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
 
+    def set_bookmark(self, name: str, seq: int) -> None:
+        """Keep a seq in a store, where it outlasts any archive but goes back with a restore."""
+        return  # A cluster needs no bookmarks, because a restore changes its id.
+
+    def bookmark(self, name: str) -> int | None:
+        """Return a store's bookmark, which is 0 until it is set. A cluster returns None."""
+        return None
+
     def clock_us(self) -> int:
         """Return the caller's present time. A store can be given a clock of its own."""
         return time_ns() // 1_000

@@ -380,6 +380,12 @@ class StoreBackend(Backend):
             self._run(self._commit)
             return self._run(self.machine.state_digest)
 
+    def set_bookmark(self, name: str, seq: int) -> None:
+        self._run(self.machine.set_bookmark, name, seq)
+
+    def bookmark(self, name: str) -> int | None:
+        return self._run(lambda: self.machine.bookmarks.get(name, 0))
+
     def backup(self, path: Path) -> Digest:
         return write_backup(Path(self.machine.path), self._copy_to, path)
 

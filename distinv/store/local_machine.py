@@ -13,6 +13,8 @@ from distinv.wire.batch import ClusterSettings
 class LocalMachine(StateMachine):
     """A state machine that commits every command, so that a copy of its store is complete."""
 
+    _has_set_bookmark = False
+
     @staticmethod
     @cache
     def template(settings: ClusterSettings) -> Database:
@@ -22,6 +24,16 @@ class LocalMachine(StateMachine):
         machine._changed = True
         machine.flush()
         return machine._database
+
+    def set_bookmark(self, name: str, seq: int) -> None:
+        """The next commit stores the bookmark, so that it costs no sync of its own."""
+        self.bookmarks[name] = seq
+        self._has_set_bookmark = True
+
+    def close(self) -> None:
+        if self._has_set_bookmark:
+            self._changed = True
+        super().close()
 
     def check_in_place(self) -> None:
         with self._connection.guard():

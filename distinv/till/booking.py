@@ -51,11 +51,8 @@ _REJECTIONS_MAX = 3
 
 _DECIDE = "If these lines are missing, call `book_anyway`, and otherwise `dismiss`."
 _MAY_BE_ARCHIVED = f"The receipt may have been booked and archived. Search the archive. {_DECIDE}"
-_MAY_BE_REFLECTED = (
-    "The inventory was replaced, restored or archived, and its stock may reflect the receipt. "
-    f"{_DECIDE}"
-)
-_PREDATES_INVENTORY = f"The inventory is newer than the receipt, and may reflect it. {_DECIDE}"
+_MAY_BE_REFLECTED = f"The inventory was replaced, and its stock may reflect the receipt. {_DECIDE}"
+_PREDATES_LEDGER = f"The ledger begins after the receipt, so the stock may reflect it. {_DECIDE}"
 _NUMBER_REUSED = Wait(
     "person",
     "The inventory has other goods under this receipt's number. Dismiss the receipt, and enter it "
@@ -154,7 +151,7 @@ class Booking:
             return _MAY_BE_REFLECTED
         # A journal that was copied before its first contact knows of no earlier inventory.
         if not self.entry.checked_seq and self.time_us < position.began_us - GRACE_US:
-            return _PREDATES_INVENTORY
+            return _PREDATES_LEDGER
         if await may_be_archived(self._context, self.entry, reading):
             return _MAY_BE_ARCHIVED
         return ""
@@ -293,6 +290,7 @@ class Booking:
             self._log(wait)
         self._update(wait=wait)
         self.entry = replace(self.entry, state=State.CLOSED if wait is None else State.WAITING)
+        context.backend.set_bookmark(context.name, mark.seq)
         stamp = context.clock.stamp()
         self.is_saved = await context.on_disk(context.journal.save, self.entry, mark, stamp)
 

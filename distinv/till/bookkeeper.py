@@ -52,7 +52,7 @@ class Bookkeeper:
         self._pruned_us: int | None = None
         self._poll_at_s = 0.0
         self._polled_seq = 0
-        self._search: LedgerSearch | None = None
+        self._search = LedgerSearch(context)
 
     async def run_in_background(self) -> float:
         """Do the work that is due, and return the seconds until there may be more."""
@@ -68,9 +68,7 @@ class Bookkeeper:
         """Book the new receipts, and with `polls` the waiting ones. Only the journal can raise."""
         try:
             await self._follow_history()
-            if self._search is None:
-                self._search = LedgerSearch(self._context)
-            if polls:
+            if polls or not self._search.has_begun:
                 await self._search.advance()
             await self._book_new()
             await self._book_due()
@@ -106,7 +104,7 @@ class Bookkeeper:
 
     async def _follow_history(self) -> None:
         if self._has_passed(_HOUR_US, self._followed_us):
-            await follow_history(self._context, is_first_contact=self._search is None)
+            await follow_history(self._context, is_first_contact=not self._search.has_begun)
             self._polled_seq = 0
             self._offline_id = await self._context.on_disk(self._journal.newest_id)
             self._followed_us = self._context.clock.local_us()

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.api.history.reading import archived_to, is_archived, read_command
+from distinv.api.history.reading import archived_to, read_command
 from distinv.errors import Unavailable
 from distinv.inventory.protocol.queries import History
 from distinv.till.context import LOGGER, Context
@@ -39,7 +39,7 @@ async def follow_history(context: Context, *, is_first_contact: bool) -> None:
     now_us = context.clock.stamp().time_us
     fork = None
     known_to = position.last.seq
-    if await _has_changed(context, start, is_first_contact):
+    if await _has_changed(context, start):
         complete_from = start.oldest - 1 if start.archived_to else start.oldest
         fork = await _find_fork(context, first, complete_from=complete_from)
         inventory = position.inventory + 1 if fork is None else fork.inventory
@@ -52,12 +52,13 @@ async def follow_history(context: Context, *, is_first_contact: bool) -> None:
         position,
         last=await last_mark(context.backend),
         cluster=start.cluster,
-        began_us=0 if start.archived_to else first.time_us,
+        began_us=first.time_us,
     )
     await context.on_disk(journal.move_to, position, first, now_us, fork)
+    context.backend.set_bookmark(context.name, position.last.seq)
 
 
-async def _has_changed(context: Context, start: History, is_first_contact: bool) -> bool:
+async def _has_changed(context: Context, start: History) -> bool:
     """Return whether the history may lack the till's last step."""
     position = context.journal.position
     finding = await _look_for(context.backend, position.last)
@@ -65,8 +66,8 @@ async def _has_changed(context: Context, start: History, is_first_contact: bool)
         return finding is _Finding.ABSENT
     if start.cluster != position.cluster:
         return True
-    # A store has no id that a restore would change, but nobody can replace it while it is open.
-    return not start.cluster and is_first_contact
+    bookmark = context.backend.bookmark(context.name)
+    return bookmark is not None and bookmark < position.last.seq
 
 
 async def _first_mark(backend: Backend, start: History) -> Mark:
@@ -115,21 +116,11 @@ async def _look_for(backend: Backend, mark: Mark) -> _Finding:
 async def _look_for_command(backend: Backend, mark: Mark) -> _Finding:
     command = await read_command(backend, mark.seq)
     if command is None:
-        return await _look_for_archived_command(backend, mark)
+        return _Finding.ARCHIVED if await archived_to(backend) >= mark.seq else _Finding.ABSENT
     references = {effect.about.reference for effect in command.effects}
     if command.time_us == mark.time_us and mark.reference in references:
         return _Finding.PRESENT
     return _Finding.ABSENT
-
-
-async def _look_for_archived_command(backend: Backend, mark: Mark) -> _Finding:
-    """The inventory still knows the seq and the time of its last archived command."""
-    last_seq = await archived_to(backend)
-    if last_seq > mark.seq:
-        return _Finding.ARCHIVED
-    if last_seq < mark.seq or await is_archived(backend, mark.time_us + 1):
-        return _Finding.ABSENT
-    return _Finding.PRESENT if await is_archived(backend, mark.time_us) else _Finding.ABSENT
 
 
 def _explanation(fork: Fork | None) -> str:

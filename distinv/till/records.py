@@ -180,7 +180,7 @@ class Position(_Record, frozen=True):
     searched_to: int | None = None
     """The seq after which the ledger must still be searched for such a receipt, or None."""
     began_us: int = 0
-    """The time of the inventory's first command, or 0 if that is archived."""
+    """The time of the inventory's first command that is not archived."""
 
     def may_lack_receipts(self, now_us: int) -> bool:
         """Return whether a number that is new to the journal may have been booked."""

@@ -58,6 +58,12 @@ class Connection(Backend):
             self.shop.apply(call)
         raise Killed if fault.endswith("killed") else OutcomeUnknown("No response.")
 
+    def set_bookmark(self, name, seq):
+        backend_of(self.shop.store).set_bookmark(name, seq)
+
+    def bookmark(self, name):
+        return None if self.shop.cluster_id else backend_of(self.shop.store).bookmark(name)
+
     def _begin(self, *, is_command):
         if not self.is_up:
             raise Unavailable("The network is down.")

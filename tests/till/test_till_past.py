@@ -116,7 +116,6 @@ def test_older_journal_does_not_book_an_archived_receipt_again(shop, till):
 
 
 def test_partly_archived_receipt_continues(shop, till):
-    shop.cluster_id = 7
     sell(till, 1, MUG=12, NEW=1)
     shop.stock(LAMP=1)
     shop.archive()
@@ -190,29 +189,41 @@ def test_older_journal_checks_receipts_that_are_repeated_before_it_connects(shop
     assert shop.on_hand() == 7
 
 
-@pytest.mark.parametrize("proof", ["cluster id", "open store", "last command", "later contact"])
-def test_archive_is_not_taken_for_a_restore(shop, till, proof):
-    if proof == "cluster id":
-        shop.cluster_id = 7
+@pytest.mark.parametrize("cluster_id", [0, 7], ids=["store", "cluster"])
+def test_archive_is_not_taken_for_a_restore(shop, till, cluster_id):
+    shop.cluster_id = cluster_id
+    shop.replace_store(shop.back_up())  # The store is now a file.
     sell(till, 1, MUG=2)
-    if proof != "last command":
-        shop.stock(MUG=1, LAMP=1)
-    if proof == "later contact":
-        till.sync()
-    on_hand = shop.on_hand()
+    shop.replace_store(shop.store.machine.path)
+    shop.stock(MUG=1, LAMP=1)
     shop.archive()
-    if proof != "open store":
-        till.restart()
+    till.restart()
     assert till.sync()
-    assert shop.on_hand() == on_hand
+    assert shop.on_hand() == 9
 
 
-def test_journal_from_before_the_first_contact_does_not_book_in_a_newer_inventory(shop, till):
+def test_lost_journal_finds_the_claim_of_a_repeated_receipt(shop, till):
+    sell(till, 1, VASE=3)
+    shop.wait(9 * DAY)
+    till.restart(b"")
+    sell(till, 2, MUG=1)
+    shop.stock(VASE=10)
+    sell(till, 1, VASE=3)
+    assert (shop.on_hand("VASE"), shop.store.available("VASE")) == (7, 7)
+
+
+@pytest.mark.parametrize("is_archived", [False, True])
+def test_journal_from_before_the_first_contact_does_not_book_in_a_newer_inventory(
+    shop, till, is_archived
+):
     till.sell(1, {"MUG": 3})
     copy = till.restart()
     till.sync()
     shop.wait(HOUR)
     shop.replace_store()
+    shop.stock(LAMP=1)
+    if is_archived:
+        shop.archive()
     shop.stock(MUG=7)
     till.restart(copy)
     sell(till, 2, MUG=1)

@@ -189,6 +189,7 @@ class EntryApplier:
         """Revoked credential names."""
         self.dropped_keys = state.dropped_keys
         self.plugins = state.plugins
+        self.bookmarks = dict(state.bookmarks)
         self.chosen_limits = state.chosen_limits
         self._keys_recorded_from = state.keys_recorded_from
         self._marked_protocol = state.protocol
@@ -797,6 +798,7 @@ class EntryApplier:
             salvage=self._database.state.salvage,
             repeated_commits=tables.reservations.repeated,
             inheritance_missing_from=tables.ledger.inheritance_missing_from,
+            bookmarks=self.bookmarks,
         )
         if self._marked_protocol >= Since.LANDMARKS:  # In an upgrade, `_load` chooses the seq.
             state = msgspec.structs.replace(state, landmarks_after=tables.ledger.landmarks_after)

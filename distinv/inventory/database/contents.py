@@ -82,6 +82,8 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Seq after which the reference index lists landmarks, or None before schema 7."""
     inheritance_missing_from: int | None = 0
     """Seq from which inherited references have yet to be indexed, or None if all are indexed."""
+    bookmarks: dict[str, int] = {}
+    """The last seq that each till of a standalone store has seen. No digest covers this."""
 
     @property
     def unindexed_landmarks_to(self) -> int:
