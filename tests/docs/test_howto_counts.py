@@ -3,40 +3,21 @@
 from __future__ import annotations
 
 import csv
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
-from anyio.from_thread import start_blocking_portal
-from documents import guide
+from documents import DOCS, blocks, guide
+from keyed_shop import count, open_shop, stock
 
-from distinv import InsufficientStock, InvalidLocation, Line, PermissionDenied, calls, new_key
-from distinv._util.eventloop import steady_loop
-from distinv.credentials import make_claims, write_credential
-from distinv.sync.client import borrow
-from distinv.testing import MemoryCluster
-from distinv.wire.keyring import make_credential
+from distinv import InsufficientStock, InvalidLocation, Line, PermissionDenied, calls
 
 
 @pytest.fixture
 def sign_in(tmp_path):
-    """Yield a function that returns a client with the given rights and locations."""
-    key = new_key()
-    with ExitStack() as stack:
-        options = {"loop_factory": steady_loop}
-        portal = stack.enter_context(start_blocking_portal(backend_options=options))
-        cluster = stack.enter_context(portal.wrap_async_context_manager(MemoryCluster(1, key=key)))
-
-        def connect(may, *locations):
-            name = "-".join([*may.split(","), *locations])
-            claims = make_claims(name, may=may, locations=locations)
-            path = tmp_path / f"{name}.key"
-            path.touch(0o600)
-            path.write_text(write_credential(make_credential(key, claims)))
-            client = portal.wrap_async_context_manager(cluster.client(name, key=path))
-            return borrow(stack.enter_context(client), portal)
-
-        yield connect
+    with open_shop(tmp_path) as shop:
+        yield shop.sign_in
 
 
 @pytest.fixture
@@ -52,16 +33,6 @@ def office(sign_in):
 
 def hours_ago(hours):
     return datetime.now(UTC) - timedelta(hours=hours)
-
-
-def count(inventory, lines, location="main"):
-    stocktake = inventory.open_count(location=location)
-    inventory.record_count(stocktake, lines)
-    inventory.apply_count(stocktake)
-
-
-def stock(inventory, sku):
-    return {level.location: level.on_hand for level in inventory.iter_levels(sku) if level.on_hand}
 
 
 def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office, sign_in):
@@ -200,3 +171,65 @@ def test_merge_and_rename_move_the_counted_stock(office, sign_in):
     guide("merge")(editor, "CUP", "MUG")
     rename(editor, "MUG", "BEAKER")
     assert stock(office, "BEAKER") == {"main": 7}
+
+
+def test_flash_sale_sells_only_the_counted_units_in_whole_baskets(office, sign_in):
+    shop = sign_in("till", "main")
+    sell_basket = guide("sell_basket")
+
+    def sell(number):
+        return sell_basket(shop, f"order-{number}", {"MUG": 1, "CONSOLE": 1})
+
+    office.receive({"MUG": 20, "CONSOLE": 10})
+    stocktake = office.open_count()
+    office.record_count(stocktake, {"CONSOLE": 8})  # Two consoles are missing.
+    with ThreadPoolExecutor(4) as customers:
+        assert all(customers.map(sell, range(4)))
+        office.apply_count(stocktake)
+        assert sum(customers.map(sell, range(12))) == 8  # The first four are retries.
+    assert [level.on_hand for level in shop.levels(["MUG", "CONSOLE"])] == [12, 0]
+
+
+class CountedStore:
+    """Stands in for an example's store. The office stocks it, and counts before a till's calls."""
+
+    def __init__(self, office, till):
+        self._office = office
+        self._till = till
+
+    def __getattr__(self, method):
+        if method in ("put_item", "put_location", "receive"):
+            return getattr(self._office, method)
+        for level in list(self._office.iter_levels()):
+            count(self._office, {level.sku: level.on_hand}, level.location)
+        return getattr(self._till, method)
+
+
+@pytest.mark.every_case
+@pytest.mark.parametrize("block", blocks(DOCS / "use/orders.md"), ids=str)
+def test_order_example_holds_for_a_till_with_a_count_before_each_call(block, sign_in, monkeypatch):
+    store = CountedStore(sign_in("office"), sign_in("till"))
+    monkeypatch.setattr("distinv.InventoryStore", lambda: nullcontext(store))
+    assert block.execute()["store"] is store
+
+
+@pytest.mark.parametrize(
+    ("reason", "expected"), [("returned", 12), ("cancelled", 12), ("correction", 10), (None, 10)]
+)
+def test_reason_decides_whether_a_reversal_changes_counted_stock(office, sign_in, reason, expected):
+    till = sign_in("till", "main")
+    office.receive({"MUG": 11})
+    sale = till.purchase({"MUG": 2})
+    count(office, {"MUG": 10})
+    till.reverse(sale.seq, reason=reason)
+    assert stock(office, "MUG") == {"main": expected}
+
+
+def test_safety_stock_is_kept_from_the_counted_stock(office, sign_in):
+    marketplace = sign_in("till", "main")
+    office.receive({"MUG": 12})
+    count(office, {"MUG": 10})
+    with pytest.raises(InsufficientStock):
+        marketplace.purchase({"MUG": 9}, keep=2)
+    marketplace.purchase({"MUG": 8}, keep=2)
+    assert stock(office, "MUG") == {"main": 2}
