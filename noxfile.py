@@ -90,7 +90,8 @@ def simulate_more(session: nox.Session) -> None:
 @nox.session(python=PYTHONS[0], default=False, tags=["full"])
 def oldest(session: nox.Session) -> None:
     """Run the default suite on the oldest Python, with the oldest dependencies."""
-    constraints = Path(session.create_tmp(), "oldest.txt")
+    # `create_tmp` would move TMPDIR into the checkout, where other users cannot write.
+    constraints = session.cache_dir / "oldest.txt"
     constraints.write_text(_output(sys.executable, "tools/lower_bounds.py", "pyproject.toml"))
     session.install("--constraint", str(constraints), *FOR_TESTS)
     session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
