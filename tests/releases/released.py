@@ -8,7 +8,15 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = {1: "9110217", 2: "2a9a5a6", 3: "8a8a1aa4", 4: "86411254", 5: "76834879", 6: "27a08aa8"}
+RELEASES = {
+    1: "9110217",
+    2: "2a9a5a6",
+    3: "8a8a1aa4",
+    4: "86411254",
+    5: "76834879",
+    6: "27a08aa8",
+    7: "37ed959f",
+}
 """The commit that released each protocol."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""
