@@ -69,9 +69,9 @@ def _is_explicit(operation: Reverse | ReverseLines) -> bool:
     """Return whether the reversal of a delivery says whether goods moved."""
     about = operation.about
     meaning = reasons.meaning_of(about.reason)
-    if meaning == reasons.CORRECTION or isinstance(about.occurred, NeverLate):
+    if meaning == reasons.CORRECTION or isinstance(about.stated_time, NeverLate):
         return True
-    if about.occurred is not None:
+    if about.stated_time is not None:
         return meaning == reasons.RETURNED
     # A count absorbs an undated "Returned" only if the servers are too old to understand it.
     return about.reason == reasons.RETURNED

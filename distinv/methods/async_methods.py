@@ -562,6 +562,7 @@ class AsyncMethods:
         reservation: int | Reservation,
         lines: Lines | None = None,
         *,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -588,6 +589,9 @@ class AsyncMethods:
             reservation: The reservation or its id.
             lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
                 the reservation.
+            happened: Report that the goods have already left. A backorder is then shipped whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. If the reservation has ended, report the goods with `purchase`.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -601,13 +605,16 @@ class AsyncMethods:
             UnknownReservation: The reservation does not exist.
         """
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
-        return await calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
+        return await calls.send(
+            self._backend, calls.fulfill(reservation, lines, happened=happened, **given), timeout
+        )
 
     async def receive(
         self,
         lines: Lines,
         *,
         location: str = MAIN,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -623,6 +630,8 @@ class AsyncMethods:
             lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
             location: Location for lines that do not specify one.
+            happened: Report that the goods have already arrived, even if an item is discontinued.
+                `occurred_at` must then be exact, because the five-minute rule does not apply.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -635,7 +644,9 @@ class AsyncMethods:
         """
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
-            self._backend, calls.receive(lines, location=location, **given), timeout
+            self._backend,
+            calls.receive(lines, location=location, happened=happened, **given),
+            timeout,
         )
 
     async def ship(
@@ -646,6 +657,7 @@ class AsyncMethods:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -674,6 +686,9 @@ class AsyncMethods:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
+            happened: Report that the goods have already left. The movement is then booked whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. `keep` is ignored, and `locations` cannot offer a choice.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -689,7 +704,13 @@ class AsyncMethods:
         return await calls.send(
             self._backend,
             calls.ship(
-                lines, location=location, locations=locations, split=split, keep=keep, **given
+                lines,
+                location=location,
+                locations=locations,
+                split=split,
+                keep=keep,
+                happened=happened,
+                **given,
             ),
             timeout,
         )
@@ -702,6 +723,7 @@ class AsyncMethods:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -722,6 +744,9 @@ class AsyncMethods:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
+            happened: Report that the goods have already left. The movement is then booked whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. `keep` is ignored, and `locations` cannot offer a choice.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -737,7 +762,13 @@ class AsyncMethods:
         return await calls.send(
             self._backend,
             calls.purchase(
-                lines, location=location, locations=locations, split=split, keep=keep, **given
+                lines,
+                location=location,
+                locations=locations,
+                split=split,
+                keep=keep,
+                happened=happened,
+                **given,
             ),
             timeout,
         )
@@ -896,6 +927,7 @@ class AsyncMethods:
         *,
         location: str | None = None,
         restock: bool = True,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -948,6 +980,8 @@ class AsyncMethods:
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
             restock: Pass False to record the return of a sale without adding the goods to the stock.
+            happened: Report a reversal that cannot be refused for lack of stock. Units that it removes
+                and that are not free become the level's `shortfall`. `occurred_at` must be exact.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -967,7 +1001,9 @@ class AsyncMethods:
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return await calls.send(
             self._backend,
-            calls.reverse(seq, lines, location=location, restock=restock, **given),
+            calls.reverse(
+                seq, lines, location=location, restock=restock, happened=happened, **given
+            ),
             timeout,
         )
 

@@ -594,6 +594,7 @@ class BlockingInventory:
         reservation: int | Reservation,
         lines: Lines | None = None,
         *,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -620,6 +621,9 @@ class BlockingInventory:
             reservation: The reservation or its id.
             lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
                 the reservation.
+            happened: Report that the goods have already left. A backorder is then shipped whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. If the reservation has ended, report the goods with `purchase`.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -634,7 +638,11 @@ class BlockingInventory:
         """
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
-            calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
+            calls.send(
+                self._backend,
+                calls.fulfill(reservation, lines, happened=happened, **given),
+                timeout,
+            )
         )
 
     def receive(
@@ -642,6 +650,7 @@ class BlockingInventory:
         lines: Lines,
         *,
         location: str = MAIN,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -657,6 +666,8 @@ class BlockingInventory:
             lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
             location: Location for lines that do not specify one.
+            happened: Report that the goods have already arrived, even if an item is discontinued.
+                `occurred_at` must then be exact, because the five-minute rule does not apply.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -669,7 +680,11 @@ class BlockingInventory:
         """
         given = call_options(options, reason, reference, note, occurred_at, late, idempotency_key)
         return run_now(
-            calls.send(self._backend, calls.receive(lines, location=location, **given), timeout)
+            calls.send(
+                self._backend,
+                calls.receive(lines, location=location, happened=happened, **given),
+                timeout,
+            )
         )
 
     def ship(
@@ -680,6 +695,7 @@ class BlockingInventory:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -708,6 +724,9 @@ class BlockingInventory:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
+            happened: Report that the goods have already left. The movement is then booked whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. `keep` is ignored, and `locations` cannot offer a choice.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -724,7 +743,13 @@ class BlockingInventory:
             calls.send(
                 self._backend,
                 calls.ship(
-                    lines, location=location, locations=locations, split=split, keep=keep, **given
+                    lines,
+                    location=location,
+                    locations=locations,
+                    split=split,
+                    keep=keep,
+                    happened=happened,
+                    **given,
                 ),
                 timeout,
             )
@@ -738,6 +763,7 @@ class BlockingInventory:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -758,6 +784,9 @@ class BlockingInventory:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
+            happened: Report that the goods have already left. The movement is then booked whatever the
+                stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+                must be exact. `keep` is ignored, and `locations` cannot offer a choice.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -774,7 +803,13 @@ class BlockingInventory:
             calls.send(
                 self._backend,
                 calls.purchase(
-                    lines, location=location, locations=locations, split=split, keep=keep, **given
+                    lines,
+                    location=location,
+                    locations=locations,
+                    split=split,
+                    keep=keep,
+                    happened=happened,
+                    **given,
                 ),
                 timeout,
             )
@@ -938,6 +973,7 @@ class BlockingInventory:
         *,
         location: str | None = None,
         restock: bool = True,
+        happened: bool = False,
         reason: str | None = None,
         reference: str | UUID | None = None,
         note: str | None = None,
@@ -990,6 +1026,8 @@ class BlockingInventory:
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
             restock: Pass False to record the return of a sale without adding the goods to the stock.
+            happened: Report a reversal that cannot be refused for lack of stock. Units that it removes
+                and that are not free become the level's `shortfall`. `occurred_at` must be exact.
             reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
@@ -1010,7 +1048,9 @@ class BlockingInventory:
         return run_now(
             calls.send(
                 self._backend,
-                calls.reverse(seq, lines, location=location, restock=restock, **given),
+                calls.reverse(
+                    seq, lines, location=location, restock=restock, happened=happened, **given
+                ),
                 timeout,
             )
         )

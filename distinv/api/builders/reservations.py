@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import Unpack
 
 from distinv.api.arguments import (
+    as_happened,
     duration_us,
     exact_int,
     flag,
@@ -271,7 +272,11 @@ def release(
 
 
 def fulfill(
-    reservation: int | Reservation, lines: Lines | None = None, **options: Unpack[CommandOptions]
+    reservation: int | Reservation,
+    lines: Lines | None = None,
+    *,
+    happened: bool = False,
+    **options: Unpack[CommandOptions],
 ) -> Call[Reservation]:
     """Ship the open units of a reservation, or a part of them.
 
@@ -290,6 +295,9 @@ def fulfill(
         reservation: The reservation or its id.
         lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
             the reservation.
+        happened: Report that the goods have already left. A backorder is then shipped whatever the
+            stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+            must be exact. If the reservation has ended, report the goods with `purchase`.
         **options: See `CommandOptions`.
 
     Returns:
@@ -302,7 +310,8 @@ def fulfill(
         ReservationClosed: The reservation was already fulfilled or released.
         UnknownReservation: The reservation does not exist.
     """
-    number, about = id_of(reservation), metadata_of(options)
+    number = id_of(reservation)
+    about = as_happened(metadata_of(options), happened)
     if lines is None:
         return call_of(commands.Fulfill(number, about), options, last_reservation)
     return call_of(commands.FulfillLines(number, rows_of(lines), about), options, last_reservation)

@@ -7,19 +7,28 @@ from typing import Unpack
 
 from attrs import evolve
 
-from distinv.api.arguments import exact_int, flag, metadata_of, rows_of, sourcing_of, text
+from distinv.api.arguments import (
+    as_happened,
+    exact_int,
+    flag,
+    metadata_of,
+    rows_of,
+    sourcing_of,
+    text,
+)
 from distinv.api.builders.base import Call, CommandOptions, call_of
 from distinv.api.values import receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.commands import LineRow
+from distinv.inventory.protocol.commands import LineRow, Sourcing
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Lines, Receipt
 
 __all__ = ["adjust", "purchase", "receive", "reverse", "set_on_hand", "ship", "transfer"]
 
 
 def receive(
-    lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
+    lines: Lines, *, location: str = MAIN, happened: bool = False, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
     """Add incoming units to the stock.
 
@@ -27,6 +36,8 @@ def receive(
         lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
         location: Location for lines that do not specify one.
+        happened: Report that the goods have already arrived, even if an item is discontinued.
+            `occurred_at` must then be exact, because the five-minute rule does not apply.
         **options: See `CommandOptions`.
 
     Returns:
@@ -37,7 +48,8 @@ def receive(
         UnknownLocation: A location does not exist.
         ItemDiscontinued: An item is discontinued.
     """
-    operation = commands.Receive(rows_of(lines), text(location), metadata_of(options))
+    about = as_happened(metadata_of(options), happened)
+    operation = commands.Receive(rows_of(lines), text(location), about)
     return call_of(operation, options, receipt_of)
 
 
@@ -48,6 +60,7 @@ def ship(
     locations: Sequence[str] | None = None,
     split: bool = True,
     keep: int = 0,
+    happened: bool = False,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Remove outgoing units from the stock, for all lines or none.
@@ -69,6 +82,9 @@ def ship(
             one that has the whole order is used. Those that are not sellable are skipped.
         split: If no location has the whole order, take each line from `locations` in order.
         keep: Number of available units to leave at each level, as a safety stock.
+        happened: Report that the goods have already left. The movement is then booked whatever the
+            stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+            must be exact. `keep` is ignored, and `locations` cannot offer a choice.
         **options: See `CommandOptions`.
 
     Returns:
@@ -81,10 +97,27 @@ def ship(
         InvalidLocation: A location is not sellable.
     """
     rows, location, about = rows_of(lines), text(location), metadata_of(options)
+    if happened is not False:
+        about = as_happened(about, happened)
+        source = _only_source(rows, *sourcing_of(location, locations, split, keep))
+        return call_of(commands.Ship(rows, source, about), options, receipt_of)
     if locations is None and type(keep) is int and not keep:
         return call_of(commands.Ship(rows, location, about), options, receipt_of)
     operation = commands.ShipFrom(rows, *sourcing_of(location, locations, split, keep), about)
     return call_of(operation, options, receipt_of)
+
+
+def _only_source(rows: tuple[LineRow, ...], location: str, sourcing: Sourcing) -> str:
+    """Return the location that goods have left. The stock cannot tell, because it may be wrong."""
+    sourcing.check(rows, location, LIMITS)
+    if sourcing.locations is None:
+        return location
+    if len(set(sourcing.locations)) > 1:
+        raise InvalidRequest(
+            "A movement that has happened cannot choose from several locations. Pass the location "
+            "that the goods have left, or give each line its own."
+        )
+    return sourcing.locations[0]
 
 
 def purchase(
@@ -94,6 +127,7 @@ def purchase(
     locations: Sequence[str] | None = None,
     split: bool = True,
     keep: int = 0,
+    happened: bool = False,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Record a sale, removing the sold units from the stock for all lines or none.
@@ -107,6 +141,9 @@ def purchase(
             one that has the whole order is used. Those that are not sellable are skipped.
         split: If no location has the whole order, take each line from `locations` in order.
         keep: Number of available units to leave at each level, as a safety stock.
+        happened: Report that the goods have already left. The movement is then booked whatever the
+            stock, and the units that are not free become the level's `shortfall`. `occurred_at`
+            must be exact. `keep` is ignored, and `locations` cannot offer a choice.
         **options: See `CommandOptions`.
 
     Returns:
@@ -120,7 +157,15 @@ def purchase(
     """
     if options.get("reason") is None:
         options["reason"] = "sold"
-    return ship(lines, location=location, locations=locations, split=split, keep=keep, **options)
+    return ship(
+        lines,
+        location=location,
+        locations=locations,
+        split=split,
+        keep=keep,
+        happened=happened,
+        **options,
+    )
 
 
 def adjust(
@@ -252,6 +297,7 @@ def reverse(
     *,
     location: str | None = None,
     restock: bool = True,
+    happened: bool = False,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Take back goods from a sale, or undo the stock movements of a mistaken command.
@@ -297,6 +343,8 @@ def reverse(
         location: Location that receives the goods of a sale, such as a quarantine. By default, they
             return to the locations that they left.
         restock: Pass False to record the return of a sale without adding the goods to the stock.
+        happened: Report a reversal that cannot be refused for lack of stock. Units that it removes
+            and that are not free become the level's `shortfall`. `occurred_at` must be exact.
         **options: See `CommandOptions`.
 
     Returns:
@@ -319,9 +367,12 @@ def reverse(
                 "This receipt spans several partitions, which cannot be reversed atomically. Find "
                 "each seq with iter_ledger(sku=...), and call .partition(sku).reverse(seq)."
             )
-        call = reverse(seq.seq, lines, location=location, restock=restock, **options)
+        call = reverse(
+            seq.seq, lines, location=location, restock=restock, happened=happened, **options
+        )
         return evolve(call, receipt_skus=tuple((0, level.sku) for level in seq.levels[:1]))
-    number, about = exact_int(seq), metadata_of(options)
+    number = exact_int(seq)
+    about = as_happened(metadata_of(options), happened)
     if flag("restock", restock) and lines is None and location is None:
         return call_of(commands.Reverse(number, about), options, receipt_of)
     rows = () if lines is None else rows_of(lines)

@@ -210,7 +210,7 @@ class _Allocation:
             if self._is_counted(other):
                 continue
             if was_stocked:
-                is_plausible = other.on_hand != 0
+                is_plausible = other.on_hand != 0 or other.shortfall != 0
             else:  # Even a level that is empty now is likelier than one that never had the item.
                 is_plausible = timeline.was_stocked(other)
             if is_plausible:

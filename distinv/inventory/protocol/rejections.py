@@ -347,6 +347,17 @@ class Reason(IntEnum):
         "The command has not created or changed the newest reservation. Pass the id of the "
         "reservation that gets the memo.",
     )
+    # Added in protocol 8.
+    ONLY_A_REQUEST = (
+        111,
+        InvalidRequest,
+        "Only purchase, ship, fulfill, reverse and receive can report what has happened.",
+    )
+    HAS_SHORTFALL = (
+        112,
+        ItemNotEmpty,
+        "{!r} has units that are sold, but not in the books. Receive or count them first.",
+    )
 
 
 SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW

@@ -202,6 +202,7 @@ class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
     reason="sold",
     across=Across.REJECTED,
     may_be_late=True,
+    may_have_happened=True,
     bounded=True,
 )
 class Fulfill(BaseOperation, frozen=True, tag=14):
@@ -224,6 +225,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
     reason="sold",
     across=Across.REJECTED,
     may_be_late=True,
+    may_have_happened=True,
 )
 class FulfillLines(BaseOperation, frozen=True, tag=26):
     """Ship a part of a reservation."""

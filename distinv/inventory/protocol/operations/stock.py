@@ -37,6 +37,7 @@ _STEP_MAX = 10_000
     reason="received",
     across=Across.IN_PARTS,
     may_be_late=True,
+    may_have_happened=True,
     bounded=True,
 )
 class Receive(BaseOperation, frozen=True, tag=5):
@@ -60,6 +61,7 @@ class Receive(BaseOperation, frozen=True, tag=5):
     reason="other",
     across=Across.AS_ORDER,
     may_be_late=True,
+    may_have_happened=True,
     bounded=True,
 )
 class Ship(BaseOperation, frozen=True, tag=6):
@@ -193,6 +195,7 @@ class Transfer(BaseOperation, frozen=True, tag=9):
     reason="correction",
     across=Across.REJECTED,
     may_be_late=True,
+    may_have_happened=True,
 )
 class Reverse(BaseOperation, frozen=True, tag=19):
     """Undo all stock movements of the command at `seq`."""
@@ -214,6 +217,7 @@ class Reverse(BaseOperation, frozen=True, tag=19):
     reason="correction",
     across=Across.REJECTED,
     may_be_late=True,
+    may_have_happened=True,
 )
 class ReverseLines(BaseOperation, frozen=True, tag=29):
     """Undo a part of the command at `seq`, or all that remains of it if there are no lines."""
