@@ -84,6 +84,9 @@ def main() -> None:
     parser.add_argument("--items", type=int, default=1_000)
     parser.add_argument("--turns", type=int, default=40)
     parser.add_argument("--loss", type=float, default=0, help="the packet loss in percent")
+    parser.add_argument(
+        "--baseline-client", action="store_true", help="use the other version's client for both"
+    )
     parser.add_argument("--worker", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.worker:
@@ -94,7 +97,9 @@ def main() -> None:
     with ExitStack() as stack:
         workers = []
         for tree in (options.baseline.resolve(), Path(__file__).parents[1]):
-            environment = os.environ | {"PYTHONPATH": str(tree)}
+            # The servers run as `python -m distinv`, so they prefer the working directory.
+            client_tree = options.baseline.resolve() if options.baseline_client else tree
+            environment = os.environ | {"PYTHONPATH": str(client_tree)}
             workers.append(
                 stack.enter_context(subprocess.Popen(command, cwd=tree, env=environment, **pipes))
             )

@@ -37,10 +37,17 @@ class Subclass(InventoryClient):
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
+        happened: bool = False,
         **options: Unpack[CommandOptions],
     ) -> Receipt:
         return await super().ship(
-            lines, location=location, locations=locations, split=split, keep=keep, **options
+            lines,
+            location=location,
+            locations=locations,
+            split=split,
+            keep=keep,
+            happened=happened,
+            **options,
         )
 
 
