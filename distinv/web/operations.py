@@ -489,7 +489,7 @@ async def sellable(call: Call, query: SellableQuery) -> dict[str, int]:
 command("POST", "/receive", calls.receive, title="Movement")
 command("POST", "/ship", calls.ship, title="Shipment")
 command("POST", "/purchase", calls.purchase, title="Shipment")
-command("POST", "/adjust", calls.adjust, title="Movement")
+command("POST", "/adjust", calls.adjust, title="Adjustment")
 command("POST", "/transfer", calls.transfer)
 command("POST", "/reverse/{seq}", calls.reverse)
 
