@@ -118,6 +118,8 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
         decoded = queries.decode_query_result(answer)
         if isinstance(decoded, queries.Failure):
             if _is_unknown_to_server(self.query, decoded):
+                if isinstance(self.query, queries.ShortfallsQuery):
+                    return self.read(queries.Levels(decoded.seq, ()))  # Such a server has none.
                 raise VersionMismatch(UPGRADE_SERVERS)
             # In a variable, the error would form a cycle that keeps a dropped store open.
             kind = class_of(decoded.code)
@@ -406,6 +408,32 @@ def _past_page(page: queries.PastLevels) -> Page[Level]:
     # A page that is merged from partitions has no position of its own.
     as_of = min(page.seq, page.pins[0].seq)
     return Page(tuple(level_of(row, as_of) for row in page.levels), pinning_cursor(page), as_of)
+
+
+def shortfalls(
+    prefix: str = "",
+    location: str | None = None,
+    after: Cursor | None = None,
+    limit: int = 100,
+    **options: Unpack[ReadOptions],
+) -> PreparedQuery[Page[Level]]:
+    """List the levels with units that are sold, but not in the books, sorted by SKU and location.
+
+    Args:
+        prefix: List only SKUs that start with this prefix.
+        location: List only levels at this location.
+        after: Start after this cursor, which is the previous page's `next` or a SKU.
+        limit: Maximum number of levels in the page, up to 1,000.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+    """
+    cursor = None if after is None else level_cursor(after)
+    query = queries.ShortfallsQuery(text(prefix), text(location), None, cursor, exact_int(limit))
+    return _prepare_page(
+        query, options, lambda page: [level_of(row, page.seq) for row in page.levels]
+    )
 
 
 def ledger(
@@ -759,7 +787,9 @@ def _is_unknown_to_server(query: queries.Query, failure: queries.Failure) -> boo
     if failure.message == UNKNOWN_QUERY:
         return True
     # Releases since 0.3 give no code for this, and use the same words for a malformed query.
-    is_new = isinstance(query, queries.UncountedSinceQuery | queries.SellableQuery)
+    is_new = isinstance(
+        query, queries.UncountedSinceQuery | queries.SellableQuery | queries.ShortfallsQuery
+    )
     return is_new and failure.message == "The request is not a valid query."
 
 

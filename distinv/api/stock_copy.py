@@ -47,12 +47,13 @@ class _Quantities(msgspec.Struct, array_like=True, gc=False):
     committed: int
     version: int
     waiting: int
+    shortfall: int
 
 
 _folded_word = lru_cache(maxsize=10_000)(folded)
 _encode_into = msgspec.msgpack.Encoder().encode_into
 _decode = msgspec.msgpack.Decoder(_Quantities).decode
-_NEVER_STOCKED = msgspec.msgpack.encode(_Quantities(0, 0, 0, 0, 0))
+_NEVER_STOCKED = msgspec.msgpack.encode(_Quantities(0, 0, 0, 0, 0, 0))
 
 
 class StockCopy:
@@ -83,6 +84,8 @@ class StockCopy:
         """Whether `till_claims` includes the claims that are older than this copy."""
         self._levels: dict[str, dict[str, bytes]] = {}
         """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
+        self._with_shortfall: set[tuple[str, str]] = set()
+        """The SKU and location of each level that has a shortfall."""
         self._buffer = bytearray()
         """Space for encoding a level. A copy of it has no spare capacity."""
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
@@ -93,7 +96,7 @@ class StockCopy:
         self._searches: dict[str, list[str]] = {}
         """Cache of sorted SKUs by search text, cleared when the catalog changes."""
         self._stocked: dict[str, list[str]] = {}
-        """Sorted SKUs with stock on hand, for each location that `stocked` was asked about."""
+        """The result of `stocked`, for each location that it was asked about."""
         self._run_out: dict[str, set[str]] = {}
         """SKUs whose level has nothing available, for each location that was asked about."""
         self._folded: dict[str, str] = {}
@@ -131,7 +134,7 @@ class StockCopy:
                     if (skus := self._stocked.get(line.location)) is not None:
                         at = bisect_left(skus, line.sku)
                         is_listed = skus[at : at + 1] == [line.sku]
-                        skus[at : at + is_listed] = [line.sku] if line.on_hand else []
+                        skus[at : at + is_listed] = [line.sku] if _is_stocked(line) else []
                 if type(effect.subject) is CountRow:
                     self.counted_at = row.seq
                 elif type(effect.subject) is ReservationRow:
@@ -169,10 +172,16 @@ class StockCopy:
                 del self.reorder_points[subject.sku]
 
     def _put_level(self, row: LevelRow | LineEffect, version: int) -> None:
-        quantities = _Quantities(row.on_hand, row.reserved, row.committed, version, row.waiting)
+        quantities = _Quantities(
+            row.on_hand, row.reserved, row.committed, version, row.waiting, row.shortfall
+        )
         _encode_into(quantities, self._buffer)
         # All levels of a location share one string for its name.
         self._levels.setdefault(row.sku, {})[intern(row.location)] = bytes(self._buffer)
+        if row.shortfall:
+            self._with_shortfall.add((row.sku, row.location))
+        elif self._with_shortfall:
+            self._with_shortfall.discard((row.sku, row.location))
         run_out = self._run_out.get(row.location)
         if run_out is not None:
             run_out.discard(row.sku)
@@ -211,12 +220,18 @@ class StockCopy:
             found.committed,
             found.version,
             waiting=found.waiting,
+            shortfall=found.shortfall,
             as_of=self.seq,
         )
 
     def levels(self, sku: str) -> list[Level]:
         """Return an item's levels, sorted by location."""
         return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
+
+    def shortfalls(self, location: str = "") -> list[Level]:
+        """Return the levels with a shortfall at a location or at all, by SKU and location."""
+        keys = [(sku, name) for sku, name in self._with_shortfall if location in ("", name)]
+        return [self.level(*key) for key in sorted(keys)]
 
     def available(self, sku: str, names: Iterable[str] | None = None, keep: int = 0) -> int:
         """Return the units that can be sold from the named locations, or from all."""
@@ -269,12 +284,15 @@ class StockCopy:
         return sorted(next(filter(None, map(self._barcodes.get, spellings(code))), ()))
 
     def stocked(self, location: str) -> Sequence[str]:
-        """Return the sorted SKUs with stock at a location. Later changes modify the result."""
+        """Return the sorted SKUs with stock or a shortfall at a location.
+
+        Later changes modify the result.
+        """
         if location in self.locations and location not in self._stocked:
             self._stocked[location] = sorted(
                 sku
                 for sku, levels in self._levels.items()
-                if location in levels and _decode(levels[location]).on_hand
+                if location in levels and _is_stocked(_decode(levels[location]))
             )
         return self._stocked.get(location, ())
 
@@ -378,6 +396,10 @@ class StockCopy:
                 if sku in self.reorder_points:
                     self._short["reorder"].add(sku)
         self._changed.clear()
+
+
+def _is_stocked(level: _Quantities | LineEffect) -> bool:
+    return level.on_hand > 0 or level.shortfall > 0
 
 
 def _order_locations(effect: Effect) -> Iterator[str]:

@@ -435,7 +435,13 @@ def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
             if key in lines:
                 delta += lines[key].delta
             lines[key] = ChangeLine(
-                *key, delta, line.on_hand, line.reserved, line.committed, waiting=line.waiting
+                *key,
+                delta,
+                line.on_hand,
+                line.reserved,
+                line.committed,
+                waiting=line.waiting,
+                shortfall=line.shortfall,
             )
     return tuple(lines.values())
 

@@ -149,9 +149,10 @@ class LiveReads(ABC):
         return copy.available(sku, names, keep)
 
     def iter_levels(self) -> Iterator[Level]:
-        """Iterate over all levels with stock on hand, sorted by SKU and location."""
+        """Iterate over all levels with stock on hand or a shortfall, sorted by SKU and location."""
         copy = self.copy
-        return (level for sku in sorted(copy.items) for level in copy.levels(sku) if level.on_hand)
+        levels = (level for sku in sorted(copy.items) for level in copy.levels(sku))
+        return (level for level in levels if level.on_hand or level.shortfall)
 
 
 def _find_item(copy: StockCopy, sku: str) -> Item:

@@ -1583,6 +1583,68 @@ class AsyncMethods:
             ),
         )
 
+    async def shortfalls(
+        self,
+        prefix: str = "",
+        location: str | None = None,
+        after: Cursor | None = None,
+        limit: int = 100,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Page[Level]:
+        """List the levels with units that are sold, but not in the books, sorted by SKU and location.
+
+        This returns one page. Use `iter_shortfalls` to get all rows.
+
+        Args:
+            prefix: List only SKUs that start with this prefix.
+            location: List only levels at this location.
+            after: Start after this cursor, which is the previous page's `next` or a SKU.
+            limit: Maximum number of levels in the page, up to 1,000.
+            read, min_seq, timeout: See `ReadOptions`.
+
+        Raises:
+            UnknownLocation: The location does not exist.
+        """
+        given = query_options(options, read, min_seq, timeout)
+        return await self._backend.query_page(
+            lambda after: query_builders.shortfalls(prefix, location, after, limit, **given),
+            cursor_of(after),
+        )
+
+    def iter_shortfalls(
+        self,
+        prefix: str = "",
+        location: str | None = None,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> AsyncIterator[Level]:
+        """List the levels with units that are sold, but not in the books, sorted by SKU and location.
+
+        This iterates over all pages of `shortfalls`, and the options apply to each page. The loop
+        may change the inventory; see "Pagination" in the manual.
+
+        Args:
+            prefix: List only SKUs that start with this prefix.
+            location: List only levels at this location.
+            read, min_seq, timeout: See `ReadOptions`.
+
+        Raises:
+            UnknownLocation: The location does not exist.
+        """
+        given = query_options(options, read, min_seq, timeout)
+        query_builders.checked(given)
+        return paging.rows(
+            self._backend,
+            lambda after, limit: query_builders.shortfalls(prefix, location, after, limit, **given),
+        )
+
     async def ledger(
         self,
         *,

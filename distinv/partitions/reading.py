@@ -305,6 +305,7 @@ _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = 
     q.ItemListQuery: _items,
     q.BarcodeQuery: _by_barcode,
     q.LevelListQuery: _level_list,
+    q.ShortfallsQuery: _level_list,
     q.PastLevelListQuery: _past_levels,
     q.LowStockQuery: _low_stock,
     q.ReorderPointsQuery: _low_stock,

@@ -43,6 +43,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     "iter_low_stock": lambda client: anext(client.iter_low_stock()),
     "iter_reorder_points": lambda client: anext(client.iter_reorder_points()),
     "iter_reservations": lambda client: anext(client.iter_reservations()),
+    "iter_shortfalls": lambda client: anext(client.iter_shortfalls()),
     "iter_uncounted": lambda client: anext(client.iter_uncounted(1)),
     "execute": lambda client: client.execute([calls.ship(_LINES)]),
     "hold": lambda client: client.hold(_LINES).__aenter__(),

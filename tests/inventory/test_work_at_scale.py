@@ -170,6 +170,8 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
         "levels by prefix": mugs,
         "levels by location": outlet,
         "levels below": replace(levels, below=0),
+        "shortfalls": q.ShortfallsQuery("", None, None, None, PAGE),
+        "shortfalls by location": q.ShortfallsQuery("", "outlet", None, None, PAGE),
         "low stock": q.LowStockQuery("", None, PAGE),
         "reorder points": q.ReorderPointsQuery("", "MUG", PAGE),
         "thresholds": q.ThresholdsQuery("MUG", PAGE),
@@ -238,6 +240,8 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: Shop) -> None:
     store.put_location("returns", sellable=False)
     store.receive({"MUG-LOW": 1}, location="returns")  # Too little to start from the low items.
     store.set_thresholds("MUG-LOW", reorder_point=5)
+    store.put_item("MUG-OVERSOLD")
+    store.ship({"MUG-OVERSOLD": 3}, location="outlet", happened=True)
     shop.early_us = clock.now_us + TTL_US
     clock.now_us += 2 * TTL_US
     shop.sale_seq = store.ship({"MUG": 2}, reference="order", idempotency_key="order").seq

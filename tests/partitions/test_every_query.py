@@ -44,6 +44,9 @@ CASES = [
     q.LevelListQuery("", None, None, None, 100),
     q.LevelListQuery("", "main", 10, (A, "main"), 1),
     q.LevelListQuery("", "unknown", None, None, 100),
+    q.ShortfallsQuery("", None, None, None, 100),
+    q.ShortfallsQuery("", "back", None, None, 2),
+    q.ShortfallsQuery("", "unknown", None, None, 100),
     q.AvailableQuery(B, None),
     q.SurplusQuery(B, ("main",), 2),
     q.SellableQuery((B, A, B), None, 0),
@@ -117,6 +120,7 @@ async def trade(shop: Any) -> None:
         await shop.set_on_hand(sku, 4, location="back", force=True)
         await shop.set_on_hand(sku, 5, force=True)
         await shop.reserve({sku: 1}, reference=f"cart-{sku}")
+        await shop.ship({sku: 6}, location="back", happened=True)
     await shop.execute([calls.put_item(sku, discontinued=True) for sku in SKUS[-5:]])
 
 

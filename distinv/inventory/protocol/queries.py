@@ -460,6 +460,14 @@ class ReversalsQuery(BaseQuery, frozen=True, tag=27):
         check_text("A reference", self.reference, limits.reference_chars)
 
 
+@query(right="read", routing=QueryRouting.MERGED)
+class ShortfallsQuery(LevelListQuery, frozen=True, tag=28):
+    """`LevelListQuery` for the levels that have a shortfall. It reads no other levels."""
+
+    def check(self, limits: Limits) -> None:
+        LevelListQuery.check(self, limits)
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
