@@ -73,8 +73,14 @@ def _try_on_levels(
             shortages.append(Shortage(*key, -delta, supply))
         # Later operations cannot rely on units that a count may already contain.
         if delta < 0 or not may_be_late(operation):
-            levels[key] = evolve(level, on_hand=level.on_hand + delta)
+            levels[key] = _after_movement(level, delta)
     return shortages
+
+
+def _after_movement(level: Level, delta: int) -> Level:
+    """Return a level after a movement. Incoming units first pay off its shortfall."""
+    paid = min(max(delta, 0), level.shortfall)
+    return evolve(level, on_hand=level.on_hand + delta - paid, shortfall=level.shortfall - paid)
 
 
 def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
@@ -102,7 +108,7 @@ def _check_item(
 
 
 async def _check_empty(requests: Requests, number: int, location: str) -> None:
-    """Raise the error for deleting a location that has stock or backorders in a partition."""
+    """Raise the error for deleting a location with stock, backorders or a shortfall."""
     if location == MAIN:
         return  # Every partition rejects deleting the main location anyway.
     after = None
@@ -113,6 +119,8 @@ async def _check_empty(requests: Requests, number: int, location: str) -> None:
             raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
         if any(level.waiting for level in page):
             raise _rejection(Reason.HAS_BACKORDERS, location, 0)
+        if any(level.shortfall for level in page):
+            raise _rejection(Reason.HAS_SHORTFALL, location, 0)
         if (after := page.next) is None:
             return
 

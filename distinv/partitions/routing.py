@@ -91,6 +91,12 @@ def split(
             shares = _split_operation(operation, count)
         for number, share in shares.items():
             parts.setdefault(number, {})[index] = share
+    if len(parts) > 1 and any(operation.about.has_happened for operation in operations):
+        # Such a command is first reserved or checked, which would turn it into a request.
+        raise InvalidRequest(
+            "a command with `happened` cannot span several partitions, and nothing was booked; "
+            "send each group from .split(lines) separately, with its own idempotency key"
+        )
     return parts
 
 
