@@ -19,9 +19,11 @@ from distinv.errors import DistinvError, InvalidRequest
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.commands import NeverLate, Reverse, ReverseLines
 from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
+from distinv.inventory.protocol.kinds import DERIVED_KINDS
 from distinv.model import LedgerEntry, Receipt
 
 SALES = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)
+_DERIVED = frozenset(KIND_NAMES[kind] for kind in DERIVED_KINDS)
 _SKUS_NAMED_MAX = 5
 
 _NOT_RESTOCKED = (
@@ -115,7 +117,7 @@ async def _look_up(backend: Backend, seq: int, skus: set[str]) -> _Original:
             is_complete = page.next is None and len(skus) == 1
     except DistinvError:  # The reversal has been applied, so its call must not fail here.
         return _Original([], is_complete=False)
-    return _Original([entry for entry in page if entry.kind != "already_counted"], is_complete)
+    return _Original([entry for entry in page if entry.kind not in _DERIVED], is_complete)
 
 
 def _listed(skus: set[str]) -> str:

@@ -22,7 +22,8 @@ from distinv.model import Level, Shortage
 
 ShortageError: TypeAlias = InsufficientStock | CountBelowCommitted
 
-_LOWERING = (Kind.ADJUST, Kind.SET_ON_HAND, Kind.TRANSFER, Kind.REVERSE, Kind.APPLY_COUNT)
+_SETTING = (Kind.SET_ON_HAND, Kind.APPLY_COUNT)
+_LOWERING = (*_SETTING, Kind.ADJUST, Kind.TRANSFER, Kind.REVERSE)
 _REASONS = (*SHORTAGES, Reason.BELOW_COMMITTED, Reason.SEVERAL_BELOW_COMMITTED)
 _RULE = "Units that open orders have reserved or committed are not available."
 
@@ -50,6 +51,11 @@ async def explain_open_orders(
         return
     levels = await _read_levels(backend, error.shortages, timeout)
     obstacles = _obstacles_among(levels, error)
+    if operations[error.operation].kind not in _SETTING:
+        for shortage, level in zip(error.shortages, levels, strict=False):
+            # Ending the orders would not help, because their units pay off the shortfall first.
+            if shortage.requested > level.on_hand - level.shortfall:
+                obstacles.pop(shortage, None)
     if obstacles:
         vars(error)["_obstacles"] = obstacles
         set_text(error, _reworded(error))

@@ -499,17 +499,17 @@ def ledger(
 def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
     """Get a fingerprint of all stock, for comparing inventories.
 
-    To compute it elsewhere, sum each SKU's `on_hand` over all locations and drop the zeros.
-    Serialize the sorted `[sku, on_hand]` pairs with Python's `json.dumps`, and take the first 16
-    hex digits of the SHA-256 hash. `distinv status` shows a different value, the state digest,
-    which covers all replicated state.
+    To compute it elsewhere, sum each SKU's `on_hand` and `shortfall` over all locations. Its row is
+    `[sku, on_hand, shortfall]` if it has a shortfall, or else `[sku, on_hand]` if it has stock.
+    Serialize the sorted rows with Python's `json.dumps`, and take the first 16 hex digits of the
+    SHA-256 hash. `distinv status` shows a different value, the state digest, which covers all
+    replicated state.
 
     Args:
         **options: See `ReadOptions`.
 
     Returns:
-        The digest. Two inventories have the same digest if each SKU has the same total on hand in
-        both.
+        The digest. Two inventories have the same digest if each SKU has the same totals in both.
     """
     return _prepare(queries.DigestQuery(), options, lambda answer: Digest(answer.seq, answer.value))
 
@@ -621,6 +621,9 @@ def list_uncounted(
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Page[Level]]:
     """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
+
+    Empty levels are listed too if they have a shortfall or a till's claim, because goods were sold
+    there. A counted level is never listed, even if it has become short since; see `shortfalls`.
 
     Args:
         count: The stocktake or its id.

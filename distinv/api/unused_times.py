@@ -240,6 +240,8 @@ def _is_change_in(periods: _Periods, entry: LedgerEntry) -> bool:
     period = periods.get((entry.sku, entry.location))
     if period is None:
         return False
+    if entry.kind == "shortfall":  # No goods moved, and the entry lacks the time of its cause.
+        return False
     if not entry.delta and entry.reason != COUNT:  # A count matters even without a variance.
         return False
     happened = min(entry.occurred_at or entry.at, entry.at)

@@ -1844,17 +1844,17 @@ class BlockingInventory:
     ) -> Digest:
         """Get a fingerprint of all stock, for comparing inventories.
 
-        To compute it elsewhere, sum each SKU's `on_hand` over all locations and drop the zeros.
-        Serialize the sorted `[sku, on_hand]` pairs with Python's `json.dumps`, and take the first 16
-        hex digits of the SHA-256 hash. `distinv status` shows a different value, the state digest,
-        which covers all replicated state.
+        To compute it elsewhere, sum each SKU's `on_hand` and `shortfall` over all locations. Its row is
+        `[sku, on_hand, shortfall]` if it has a shortfall, or else `[sku, on_hand]` if it has stock.
+        Serialize the sorted rows with Python's `json.dumps`, and take the first 16 hex digits of the
+        SHA-256 hash. `distinv status` shows a different value, the state digest, which covers all
+        replicated state.
 
         Args:
             read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
-            The digest. Two inventories have the same digest if each SKU has the same total on hand in
-            both.
+            The digest. Two inventories have the same digest if each SKU has the same totals in both.
         """
         given = query_options(options, read, min_seq, timeout)
         return run_now(self._backend.query_fully(query_builders.digest(**given)))
@@ -2055,6 +2055,9 @@ class BlockingInventory:
 
         This returns one page. Use `iter_uncounted` to get all rows.
 
+        Empty levels are listed too if they have a shortfall or a till's claim, because goods were sold
+        there. A counted level is never listed, even if it has become short since; see `shortfalls`.
+
         Args:
             count: The stocktake or its id.
             prefix: List only SKUs that start with this prefix.
@@ -2096,6 +2099,9 @@ class BlockingInventory:
 
         This iterates over all pages of `list_uncounted`, and the options apply to each page. The
         loop may change the inventory; see "Pagination" in the manual.
+
+        Empty levels are listed too if they have a shortfall or a till's claim, because goods were sold
+        there. A counted level is never listed, even if it has become short since; see `shortfalls`.
 
         Args:
             count: The stocktake or its id.

@@ -285,6 +285,7 @@ async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) 
 async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
     """Compute the digest from all levels, because the partitions' digests cannot be combined."""
     stock: Counter[str] = Counter()
+    shortfalls: Counter[str] = Counter()
 
     async def read(number: int) -> None:
         after = None
@@ -292,13 +293,16 @@ async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.D
             listing = q.LevelListQuery("", None, None, after, LIMITS.page_rows)
             page = await requests.answer(number, listing)
             for row in page.levels:
-                stock[row.sku] += row.on_hand
+                if row.on_hand or row.shortfall:
+                    stock[row.sku] += row.on_hand
+                if row.shortfall:
+                    shortfalls[row.sku] += row.shortfall
             if (after := page.next) is None:
                 return
 
     await gather(requests.numbers, read)
-    in_stock = [(sku, on_hand) for sku, on_hand in stock.items() if on_hand > 0]
-    return q.DigestValue(NO_SEQ, digest_of(sorted(in_stock)))
+    totals = [(sku, on_hand, shortfalls[sku]) for sku, on_hand in stock.items()]
+    return q.DigestValue(NO_SEQ, digest_of(sorted(totals)))
 
 
 _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {

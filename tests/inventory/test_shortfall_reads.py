@@ -1,17 +1,26 @@
-"""Shortfalls in lists, watches and copies of the stock."""
+"""Shortfalls in lists, watches, copies of the stock, digests and messages."""
 
 from __future__ import annotations
 
-import pytest
-from inventory_kit import CheckedStore
+import json
+from hashlib import sha256
+from pathlib import Path
 
-from distinv import Change, UnknownLocation, calls
+import pytest
+from inventory_kit import DAY_US, CheckedStore, Clock
+
+from distinv import Change, InsufficientStock, InventoryStore, UnknownLocation, calls
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
+from distinv.api.caller_warnings import collector
 from distinv.api.stock_copy import StockCopy
+from distinv.api.till_references import reference_of
 from distinv.api.values import UNKNOWN_QUERY
 from distinv.inventory.protocol.queries import Failure, encode_query_result
+from distinv.model import EPOCH, datetime_of
+
+CLAIM = reference_of("front", "1")
 
 
 @pytest.fixture
@@ -91,3 +100,98 @@ def test_stock_copy_follows_shortfalls(short: CheckedStore) -> None:
     short.ship({"CUP": 1}, location="back", happened=True)
     catch_up()
     assert copy.stocked("back") == ["CUP"]
+
+
+def uncounted(store: InventoryStore, count: int) -> list[str]:
+    """Return the uncounted SKUs, on which the search of a first page and the scan must agree."""
+    searched = list(store.iter_uncounted(count))
+    assert list(store.list_uncounted(count, after="A")) == searched
+    return [level.sku for level in searched]
+
+
+def test_uncounted_lists_shortfalls_and_claims_but_no_preorders(short: CheckedStore) -> None:
+    short.execute([calls.put_item(sku) for sku in ("BAG", "POT", "TEA")])
+    short.backorder({"BAG": 1, "CUP": 9, "JUG": 1}, reference=CLAIM)
+    short.backorder({"POT": 1}, reference="web-1")
+    short.backorder({"TEA": 1}, location="back", reference=CLAIM)
+    count = short.open_count(location="main").id
+    assert uncounted(short, count) == ["BAG", "CUP", "JUG", "MUG"]
+    assert list(short.iter_uncounted(count, since=EPOCH)) == list(short.iter_uncounted(count))
+    short.record_count(count, {"BAG": 0, "JUG": 3})
+    assert uncounted(short, count) == ["CUP", "MUG"]
+
+
+def test_uncounted_follows_claims_through_restarts_and_rejections(tmp_path: Path) -> None:
+    with InventoryStore(tmp_path / "shop.db") as store:
+        store.execute([calls.put_item("BAG"), calls.put_item("POT")])
+        first = store.backorder({"BAG": 1}, reference=CLAIM)
+        second = store.backorder({"BAG": 1}, reference=CLAIM)
+        count = store.open_count(location="main").id
+    with InventoryStore(tmp_path / "shop.db") as store:
+        store.release(first)
+        undone = [calls.release(second), calls.backorder({"POT": 1}, reference=CLAIM)]
+        with pytest.raises(InsufficientStock):
+            store.execute([*undone, calls.ship({"POT": 1})])
+        assert uncounted(store, count) == ["BAG"]
+        store.release(second)
+        assert uncounted(store, count) == []
+
+
+def test_uncounted_since_omits_a_counted_level_that_is_short_again(short: CheckedStore) -> None:
+    short.set_on_hand("JUG", 1, reason="count", force=True)
+    short.ship({"JUG": 2}, happened=True)
+    count = short.open_count(location="main")
+    assert [level.sku for level in short.iter_uncounted(count, since=EPOCH)] == ["CUP", "MUG"]
+
+
+@pytest.mark.parametrize("step_rows", [1, 512])
+def test_digest_covers_shortfalls(short: CheckedStore, monkeypatch, step_rows: int) -> None:
+    monkeypatch.setattr("distinv.inventory.state.digest._STEP_ROWS", step_rows)
+    short.receive({"JUG": 6}, location="back")
+    rows = [["CUP", 5], ["JUG", 6, 1], ["MUG", 0, 7]]
+    assert short.digest().value == sha256(json.dumps(rows).encode()).hexdigest()[:16]
+
+
+def test_open_orders_are_blamed_only_if_ending_them_would_help(short: CheckedStore) -> None:
+    short.reserve({"CUP": 5})
+    short.ship({"CUP": 3}, happened=True)
+    with pytest.raises(InsufficientStock, match="because open orders"):
+        short.adjust("CUP", -2)
+    with pytest.raises(InsufficientStock, match="because open orders"):
+        short.set_on_hand("CUP", 0, force=True)
+    with pytest.raises(InsufficientStock) as raised:
+        short.adjust("CUP", -3)
+    assert "because open orders" not in str(raised.value)
+
+
+@pytest.fixture
+def warnings():
+    collected: list[str] = []
+    token = collector.set(collected)
+    yield collected
+    collector.reset(token)
+
+
+def test_absorbed_reversal_of_a_short_sale_advises_a_return(warnings: list[str]) -> None:
+    clock = Clock()
+    with InventoryStore(clock=clock) as store:
+        store.put_item("MUG")
+        sale = store.ship({"MUG": 2}, happened=True)
+        clock.now_us += DAY_US
+        store.set_on_hand("MUG", 4, reason="count", force=True)
+        store.reverse(sale)
+        (warning,) = warnings
+        assert f'reverse({sale.seq}, reason="returned")' in warning
+        assert store.reverse(sale, reason="returned").levels[0].on_hand == 6
+
+
+def test_shortfall_entry_is_no_movement_after_an_unused_time(warnings: list[str]) -> None:
+    clock = Clock()
+    with InventoryStore(clock=clock) as store:
+        store.put_item("MUG")
+        sold_at = datetime_of(clock.now_us + DAY_US)
+        stated_at = datetime_of(clock.now_us + 2 * DAY_US)
+        clock.now_us += 3 * DAY_US
+        store.ship({"MUG": 2}, occurred_at=sold_at, happened=True)
+        store.set_on_hand("MUG", 4, reason="other", occurred_at=stated_at, force=True)
+    assert warnings == []

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cache
 from hashlib import blake2b, sha256
-from itertools import islice
+from itertools import islice, starmap
 from json.encoder import encode_basestring_ascii as quote
+from typing import TypeAlias
 
 import msgspec
 
@@ -20,12 +21,15 @@ _CHUNK_ROWS = 1_000
 Hashing in chunks reduces the time for a million rows from three seconds to one.
 """
 
+ItemTotal: TypeAlias = tuple[str, int] | tuple[str, int, int]
+"""A SKU, its units on hand and optionally its shortfall, summed over all locations."""
 
-def digest_of(stock: Iterable[tuple[str, int]]) -> str:
-    """Return the inventory digest of (sku, on_hand) pairs, sorted by SKU and without zeros.
 
-    The digest is the first 16 hex digits of the SHA-256 of the list of `[sku, on_hand]`, formatted
-    as by `json.dumps`. Quantities are summed over all locations.
+def digest_of(stock: Iterable[ItemTotal]) -> str:
+    """Return the inventory digest of the items with stock or a shortfall, sorted by SKU.
+
+    The digest is the first 16 hex digits of the SHA-256 of the list of `[sku, on_hand, shortfall]`,
+    formatted as by `json.dumps`. A shortfall of 0 is left out.
     """
     hashed = StockHash()
     hashed.add(stock)
@@ -39,9 +43,9 @@ class StockHash:
         self._hash = sha256(b"[")
         self._separator = ""
 
-    def add(self, stock: Iterable[tuple[str, int]]) -> None:
+    def add(self, stock: Iterable[ItemTotal]) -> None:
         rows = iter(stock)
-        while chunk := [f"[{quote(sku)}, {units}]" for sku, units in islice(rows, _CHUNK_ROWS)]:
+        while chunk := list(starmap(_as_json, islice(rows, _CHUNK_ROWS))):
             self._hash.update(f"{self._separator}{', '.join(chunk)}".encode())
             self._separator = ", "
 
@@ -51,11 +55,17 @@ class StockHash:
         return closed.hexdigest()[:16]
 
 
+def _as_json(sku: str, on_hand: int, shortfall: int = 0) -> str:
+    if shortfall:
+        return f"[{quote(sku)}, {on_hand}, {shortfall}]"
+    return f"[{quote(sku)}, {on_hand}]"
+
+
 def payload_hash(command: Command) -> bytes:
     """Return a 16-byte hash of the command, used to check that a retry matches the original.
 
     Lines are normalized first: default locations are filled in, duplicates are summed, and the
-    lines are sorted. The `note` and `occurred_at` fields are ignored.
+    lines are sorted. The options `note`, `occurred_at` and `happened` are ignored.
     """
     parts: list[object] = []
     for operation in command.operations:

@@ -269,7 +269,7 @@ class SurplusQuery(BaseQuery, frozen=True, tag=15):
 
 @query(right="read", routing=QueryRouting.REJECTED)
 class UncountedQuery(BaseQuery, frozen=True, tag=16):
-    """List the levels with stock at a stocktake's location that have no line in it."""
+    """List the levels with stock, a shortfall or a till's claim that a stocktake lacks."""
 
     count: int
     prefix: str

@@ -9,6 +9,7 @@ import msgspec
 from distinv.inventory.database.contents import Database, RepeatedCommits
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
+from distinv.inventory.state.waiting_claims import WaitingClaims
 
 _REPEATED_MAX = 200
 """Maximum number of reservations in `RepeatedCommits`, which every flush writes."""
@@ -26,6 +27,7 @@ class ReservationTable:
         self._collect()
         self.lines = sum(row.weight for row in self.rows.live.values())
         """Total number of lines in open reservations, including the weight of their memos."""
+        self.waiting_claims = WaitingClaims(self.rows.live.values())
         self.repeated: RepeatedCommits | None = None
         """None before protocol 4."""
 
@@ -50,9 +52,11 @@ class ReservationTable:
         """Insert or replace a reservation."""
         if (before := self.rows.live.get(row.id)) is not None:
             self.lines -= before.weight
+            self.waiting_claims.count(before, -1)
         self.rows.put(row)
         if row.id in self.rows.live:
             self.lines += row.weight
+            self.waiting_claims.count(row, 1)
         if row.state == State.HELD:
             heappush(self.deadlines, (row.deadline_us, row.id))
             if len(self.deadlines) > 2 * len(self.rows.live) + _SLACK:
@@ -63,7 +67,9 @@ class ReservationTable:
         if row is not None:
             self.put(row)
         else:
-            self.lines -= self.rows.live[number].weight
+            created = self.rows.live[number]
+            self.lines -= created.weight
+            self.waiting_claims.count(created, -1)
         self.rows.restore(number, row, last)
 
     def first(self) -> ReservationRow | None:
