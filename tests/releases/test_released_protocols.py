@@ -28,7 +28,12 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = set()
+UNRELEASED: set[str] = {
+    "history.Effect.is_exact",
+    "history.LineEffect.shortfall",
+    "outcomes.LevelRow.shortfall",
+    "queries.ShortfallsQuery",
+}
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
