@@ -14,8 +14,9 @@ import pytest
 from any_release_formats import formats
 from released import RELEASES, extract
 
+from distinv import calls
 from distinv.entry import KIND_SINCE
-from distinv.inventory.protocol.commands import OPERATION_SINCE
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Command
 from distinv.server.log.cluster_settings import _COMMAND_SINCE
 from distinv.wire.batch import ClusterSettings, LogCommand
 from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL, Since
@@ -150,6 +151,9 @@ def test_released_structs_keep_their_tags_fields_and_defaults(protocol: int, tod
 
 def test_released_commands_gain_no_field(today: dict) -> None:
     found = differences(pinned(LAST), today, LOGGED)
+    # Like a new operation, this new type of value is withheld from released servers.
+    del found["declarations.Metadata.occurred, dataclass"]
+    assert Command(calls.ship({"MUG": 1}, happened=True).operations).protocol > LAST
     assert not [where for where, how in found.items() if how == "new field"], (
         "a released server would apply the command differently; declare another command instead"
     )
