@@ -17,6 +17,7 @@ from distinv.files.booking.batches import BatchImport
 from distinv.files.booking.importing import RunOptions
 from distinv.files.booking.moved_stock import LEAVES_HISTORY, is_move, record_move
 from distinv.files.checking.names import lacking_right
+from distinv.files.checking.shortfalls import shortfall_warnings
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.orders.importing import OrderImport
 from distinv.files.questions import explain
@@ -83,6 +84,10 @@ async def _book(
         await check_unused_times(backend, table, booking.pending_rows)
         for doubt in table.doubts:  # Nobody may read the report of an unattended import.
             LOGGER.warning("in %r, %s", str(path), explain([doubt]))
+        cleared = job.preview.cleared_shortfalls
+        for warning in await backend.run_blocking(partial(shortfall_warnings, table, cleared)):
+            LOGGER.warning("in %r, %s", str(path), warning)
+            table.notes.append(warning)
         changes = await job.preview.largest_changes(backend)
         moves_in = await is_move(backend, path, table)
         if moves_in and run.kind == "set":

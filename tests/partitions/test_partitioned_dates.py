@@ -102,6 +102,18 @@ async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -
         assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
 
 
+async def test_shortfall_in_one_partition_adds_its_columns_to_all_rows(tmp_path: Path) -> None:
+    path = tmp_path / "export.csv"
+    async with stocked() as (shop, _):
+        await shop.purchase({A: 13}, happened=True)
+        assert (await shop.export(path)).digest == (await shop.digest()).value
+        assert {f'"{A}","main",0,3', f'"{B}","main",10,0'} < set(path.read_text().splitlines())
+        await shop.export(path, what="report")
+        rows = path.read_text().splitlines()
+        assert f'"{A}","","each",0,10,13,0,0,0,0,3,0,3' in rows
+        assert f'"{B}","","each",0,10,0,0,0,0,0,0,10,0' in rows
+
+
 async def test_report_covers_all_partitions(tmp_path: Path) -> None:
     path = tmp_path / "report.csv"
     async with stocked() as (shop, _):

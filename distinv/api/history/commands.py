@@ -23,6 +23,7 @@ from distinv.inventory.protocol.queries import EntryFacts, History, HistoryRow, 
 from distinv.model import LedgerEntry
 
 _OPERATION_KINDS = frozenset(operation.kind for operation in OPERATION_SINCE)
+_SHORTFALL = Kind.SHORTFALL.value  # Looking up a member of an enum is slow.
 _REVERSALS = (history.Reversed, history.PartlyReversed)
 
 
@@ -51,6 +52,11 @@ class PastEffect(history.Effect, frozen=True):
     def moves_stock(self) -> bool:
         """Whether each line is a ledger entry. The lines of a reservation are not."""
         return self.kind not in history.NON_MOVING_KINDS
+
+    @property
+    def changes_shortfall(self) -> bool:
+        """Whether the lines change `on_hand` and the shortfall alike, and so move no goods."""
+        return self.kind == _SHORTFALL
 
     @property
     def is_sale(self) -> bool:
@@ -112,7 +118,7 @@ class PastEffect(history.Effect, frozen=True):
 
 
 class PastCommand(msgspec.Struct, frozen=True, gc=False):
-    """An accepted command."""
+    """An accepted command, or an expiry at a short level, which has no operations."""
 
     seq: int
     time_us: int

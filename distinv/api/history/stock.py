@@ -13,10 +13,11 @@ from typing import NamedTuple, TypeAlias
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.api.history.commands import PastCommand
+from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.reading import command_pages, latest_seq
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest
+from distinv.inventory.protocol.history import LineEffect
 from distinv.inventory.protocol.queries import LevelListQuery, Levels, PastLevelListQuery
 from distinv.inventory.protocol.queries import Moment as Moment
 
@@ -32,6 +33,19 @@ class OnHand(NamedTuple):
     sku: str
     location: str
     on_hand: int
+    shortfall: int
+
+    @classmethod
+    def before(cls, effect: PastEffect, line: LineEffect) -> OnHand:
+        """Return a level as it was before one of an effect's lines."""
+        shortfall = line.shortfall
+        if effect.changes_shortfall:
+            shortfall -= line.delta
+        return cls(line.sku, line.location, line.on_hand - line.delta, shortfall)
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.on_hand and not self.shortfall
 
 
 PutLevels: TypeAlias = Callable[[Iterable[OnHand]], None]
@@ -79,13 +93,13 @@ async def read_stock(backend: Backend, seq: int, put: PutLevels) -> None:
         while later.seq < page.seq:
             await later.read_page(page.seq)
         unchanged = [row for row in page.levels if (row.sku, row.location) not in later.before]
-        put(OnHand(row.sku, row.location, row.on_hand) for row in unchanged)
-    put(OnHand(*level, on_hand) for level, on_hand in later.before.items())
+        put(OnHand(row.sku, row.location, row.on_hand, row.shortfall) for row in unchanged)
+    put(later.before.values())
 
 
 async def _search(backend: Backend, seq: int, put: PutLevels) -> None:
     async for page in paging.pages(backend, partial(query_builders.list_levels, at=seq)):
-        put(OnHand(level.sku, level.location, level.on_hand) for level in page)
+        put(OnHand(level.sku, level.location, level.on_hand, level.shortfall) for level in page)
 
 
 class _Listing:
@@ -131,7 +145,7 @@ class _LaterHistory:
         self.seq = seq
         """The seq up to which the commands have been read."""
         self.lines = 0
-        self.before: dict[tuple[str, str], int] = {}
+        self.before: dict[tuple[str, str], OnHand] = {}
         """The stock of each level before its first line."""
 
     async def read_page(self, last_seq: int) -> None:
@@ -149,4 +163,4 @@ class _LaterHistory:
                 for line in effect.lines:
                     level = line.sku, line.location
                     if level not in self.before:
-                        self.before[level] = line.on_hand - line.delta
+                        self.before[level] = OnHand.before(effect, line)

@@ -106,9 +106,19 @@ class ImportHistory:
             self._read_batch(batch, command)
         else:
             self._read_other(command.seq, batch, command)
+        self._note_shortfalls(command)
         # This comes last, because the steps above compare with the catalog before the command.
         for effect in command.effects:
             self._update_catalog(effect)
+
+    def _note_shortfalls(self, command: PastCommand) -> None:
+        movement = self.run.movements.get(command.seq)
+        if movement is None:
+            return
+        for effect in command.effects:
+            if effect.changes_shortfall:
+                levels = [(line.sku, line.location) for line in effect.lines]
+                movement.changed_shortfalls.update(levels)
 
     def _only_shares_key(self, batch: BatchId, command: PastCommand) -> bool:
         """Return whether another program sent a command with a key such as `ID:7`.
@@ -273,6 +283,8 @@ class ImportHistory:
         if not any(effect.kind == Kind.ADJUST for effect in batch.effects):
             return
         for effect in batch.effects:
+            if effect.changes_shortfall:
+                continue
             for line in effect.lines:
                 level = line.sku, line.location
                 movement = self.run.movements[batch.seq]
@@ -325,7 +337,7 @@ class ImportHistory:
 
     def _add_movement(self, seq: int, booked_seq: int, effect: PastEffect) -> None:
         """Add an effect's changes of stock to what an undo must reverse, and watch their levels."""
-        if not effect.lines:
+        if not effect.lines or effect.changes_shortfall:
             return
         run = self.run
         if seq not in run.movements:
@@ -354,6 +366,8 @@ class ImportHistory:
         self.last_undo = seq
         run.is_undone = True
         for effect in effects:
+            if effect.changes_shortfall:
+                continue
             for line in effect.lines:
                 level = line.sku, line.location
                 run.taken_back[level] += line.delta

@@ -31,7 +31,7 @@ class Movement:
     booked_seq: int
     """A count or `set_on_hand` after this seq has replaced what the command moved."""
     moved: Counter[Key] = Factory(Counter)
-    """The net change of each level."""
+    """The change of each level's stock on hand minus its shortfall."""
     done: dict[Key, int] = Factory(dict)
     """Number of units of each level that have been reversed."""
     booked: Counter[Key] = Factory(Counter)
@@ -42,6 +42,8 @@ class Movement:
     """If the command returns goods that the same import sold, their units by level and sale."""
     is_back_dated: bool = True
     """Whether each operation states an earlier time, which it would also have if imported again."""
+    changed_shortfalls: set[Key] = Factory(set)
+    """The levels whose shortfall the command changed. Its reversal needs no stock there."""
 
     def left(self, level: Key) -> int:
         """Return the number of booked units that can still be reversed."""

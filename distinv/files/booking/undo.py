@@ -185,6 +185,12 @@ class _Undo:
                 seqs=_listed([movement.seq for movement in returns]),
             )
             self._notes.append(note)
+        if skus := self._levels.short_skus:
+            note = Message(
+                "without the import, some goods are sold, but not in the books (items {skus})",
+                skus=_listed(sorted(skus)),
+            )
+            self._notes.append(note)
         await self._apply(self._plan_mark)
 
     async def _undo_own_returns(self) -> None:
@@ -222,9 +228,14 @@ class _Undo:
         await self._reverse([movement for movement in movements if not movement.own_sales])
 
     async def _reverse(self, movements: Sequence[Movement]) -> None:
+        signs = [+1, 0, -1]  # A decrease may need the units of an increase in another group.
+        if any(movement.changed_shortfalls for movement in movements):
+            # Only the batch that paid off a shortfall can restore it, so later batches must get the
+            # free units. Once the level is short again, a second pass can take their rest.
+            movements = movements[::-1]
+            signs.append(-1)
         groups = list(in_parts(movements, lambda movement: len(movement.moved), BATCH_ROWS))
-        # Increases come first, because a decrease in another group may need their units.
-        steps = list(product((+1, 0, -1), groups))
+        steps = list(product(signs, groups))
         for done, (sign, group) in enumerate(steps):
             report(Message("undoing the import"), done, len(steps))
             await self._apply(partial(self._levels.plan, group, sign))

@@ -41,6 +41,8 @@ class LevelUndo:
         """A plan takes at most the available units divided by this number."""
         self.planned: Counter[Key] = Counter()
         """In a dry run, the changes that would have been made so far."""
+        self.short_skus: set[str] = set()
+        """The items of which the undo takes more than is free, which leaves a shortfall."""
         self._lines_max = LIMITS.lines_per_command
         self._blocked: dict[Key, str] = {}
         """The error for each level that the inventory would not reverse."""
@@ -112,7 +114,8 @@ class LevelUndo:
         usable = await self._reversible_levels(levels)
         changes: defaultdict[Key, dict[str, int]] = defaultdict(dict)
         for (key, reference), units in self._run.offsetting.items():
-            if units and key in usable:
+            # At a short level, the increase would be paid out before the decrease could take it.
+            if units and key in usable and not usable[key].shortfall:
                 changes[key][reference] = -units
         pairs = chain.from_iterable(starmap(self._opposite_pairs, changes.items()))
         operations = list(chain.from_iterable(islice(pairs, _PAIRS_MAX)))
@@ -162,6 +165,10 @@ class LevelUndo:
                 )
                 continue
             quantity = min(abs(change), room[key])
+            may_be_short = room[key] < 0 or key in movement.changed_shortfalls
+            if change < 0 and may_be_short and quantity < -change:  # The servers cover the rest.
+                quantity = -change
+                self.short_skus.add(levels[key].sku)
             if quantity < abs(change):
                 if change > 0:
                     self._obstacles[key] = Message("the level would overflow")
@@ -189,11 +196,16 @@ class LevelUndo:
                 yield LineRow(sku, min(left, LIMITS.quantity_max), location)
 
     def _room(self, level: LevelRow, sign: int) -> int:
-        """Return the number of units by which the next command may raise or lower a level."""
+        """Return the number of units by which the next command may raise or lower a level.
+
+        The room for lowering is negative if the level is short.
+        """
         on_hand = level.on_hand + self.planned[level.sku, level.location]
         if sign > 0:
             return LIMITS.level_max - on_hand
-        available = on_hand - level.reserved - level.committed
+        available = on_hand - level.shortfall - level.reserved - level.committed
+        if available < 0:
+            return available
         return (available + self.caution - 1) // self.caution  # Rounding up takes the last unit.
 
     async def _reversible_levels(self, keys: Collection[Key]) -> dict[Key, LevelRow]:

@@ -32,12 +32,17 @@ def key_of(row: ImportRow) -> Key:
 
 class _Level(msgspec.Struct, frozen=True, gc=False):
     on_hand: int
-    """The quantity before the import."""
-    available: int
-    """The quantity that is still free after the rows simulated so far."""
+    shortfall: int
+    """The quantities before the import."""
+    spare: int
+    """The free units after the rows simulated so far. At a short level, this is negative."""
+
+    @property
+    def net(self) -> int:
+        return self.on_hand - self.shortfall
 
 
-_NO_STOCK = _Level(0, 0)
+_NO_STOCK = _Level(0, 0, 0)
 
 
 class Preview:
@@ -56,6 +61,8 @@ class Preview:
         """Sum of the quantities by location, unit and scale."""
         self.changed = 0
         """Number of levels that change."""
+        self.cleared_shortfalls: list[Key] = []
+        """The short levels that a stock list overwrites."""
 
     def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
         """Return the levels that must be loaded before these rows can be simulated."""
@@ -88,10 +95,14 @@ class Preview:
         for start in range(0, len(keys), LIMITS.lines_per_command):
             query = query_builders.level_rows(keys[start : start + LIMITS.lines_per_command])
             for level in await backend.query(query):
-                available = level.on_hand - level.reserved - level.committed
+                spare = level.on_hand - level.shortfall - level.reserved - level.committed
                 if self._kind == "orders":  # Backorders hinder only sales.
-                    available = max(0, available - level.waiting)
-                self._levels[level.sku, level.location] = _Level(level.on_hand, available)
+                    spare -= level.waiting
+                if not level.shortfall:
+                    spare = max(0, spare)
+                self._levels[level.sku, level.location] = _Level(
+                    level.on_hand, level.shortfall, spare
+                )
 
     def simulate(self, rows: Sequence[ImportRow]) -> list[Shortage]:
         """Simulate the rows of one operation, and return the shortages.
@@ -130,25 +141,31 @@ class Preview:
             elif self._kind != "set":
                 changes[key] += row.quantity
             elif row.about.occurred is None:  # Only the servers know the stock at an earlier time.
-                changes[key] = row.quantity - self._levels.get(key, _NO_STOCK).on_hand
+                changes[key] = row.quantity - self._levels.get(key, _NO_STOCK).net
         return changes
 
     def _shortages_of(self, changes: dict[Key, int]) -> list[Shortage]:
         """Return the changes that remove more than is available, which the servers would reject."""
         shortages = []
         for key, change in changes.items():
-            if change >= 0:
-                continue
-            available = self._levels.get(key, _NO_STOCK).available
-            if -change > available:
-                shortages.append(Shortage(*key, requested=-change, available=available))
+            level = self._levels.get(key, _NO_STOCK)
+            removed = -change
+            if self._kind == "set":  # The new figure alone must cover the reservations.
+                removed += level.shortfall
+            available = max(0, level.spare)
+            if removed > available:
+                shortages.append(Shortage(*key, requested=removed, available=available))
         return shortages
 
     def _move(self, sku: str, location: str, change: int) -> None:
         """Apply a change to the simulated stock and to the figures of the report."""
         level = self._levels.get((sku, location), _NO_STOCK)
         if self._checks_stock:
-            self._levels[sku, location] = _Level(level.on_hand, level.available + change)
+            self._levels[sku, location] = _Level(
+                level.on_hand, level.shortfall, level.spare + change
+            )
+        if level.shortfall and self._kind == "set" and change >= level.shortfall:
+            self.cleared_shortfalls.append((sku, location))
         net_before = self._moved[location].get(sku, 0)
         net_after = net_before + change
         self._moved[location][sku] = net_after
@@ -159,7 +176,7 @@ class Preview:
         item = self._names.items.get(sku) or self._units.new_scaled_items.get(sku)
         unit = item.unit if item else self._units.of_new_items.get(sku, "each")
         scale = item.scale if item else 0
-        quantity = level.on_hand + change if self._kind == "set" else change
+        quantity = level.net + change if self._kind == "set" else change
         self._totals[location, unit, scale] += quantity
 
     def totals(self) -> dict[str, dict[str, Decimal]]:
@@ -189,6 +206,6 @@ class Preview:
         await self.load(backend, self._missing(largest))
         changes = []
         for (sku, location), change in largest.items():
-            before = self._levels.get((sku, location), _NO_STOCK).on_hand
+            before = self._levels.get((sku, location), _NO_STOCK).net
             changes.append(LevelChange(sku, location, before, before + change))
         return changes

@@ -27,7 +27,7 @@ from distinv.api.reorder_points import reorder_point_pages
 from distinv.errors import InvalidRequest
 from distinv.files.checking.barcodes import cell_of
 from distinv.files.export.export_file import ExportFile
-from distinv.inventory.protocol.hashes import digest_of
+from distinv.inventory.protocol.hashes import ItemTotal, digest_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import ExportReport, Item, Page
 
@@ -42,22 +42,36 @@ DETAIL_COLUMNS = ("barcode", "reorder_point")
 """Columns at the end of an export of items. A plain file has each only if an item needs it."""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
+SHORTFALL_COLUMN = "shortfall"
+"""The last column of a levels export, if any level is short."""
 _SCHEMA = """
-CREATE TABLE levels (sku TEXT, location TEXT, on_hand, PRIMARY KEY (sku, location)) WITHOUT ROWID;
+CREATE TABLE levels (
+    sku TEXT, location TEXT, on_hand, shortfall, PRIMARY KEY (sku, location)
+) WITHOUT ROWID;
 CREATE TABLE items (sku TEXT PRIMARY KEY, name, unit, scale, others, barcodes) WITHOUT ROWID;
 CREATE TABLE points (sku TEXT PRIMARY KEY, point) WITHOUT ROWID;
 """
 _ITEMS = "FROM items LEFT JOIN points USING (sku) ORDER BY sku"
-_LEVELS = "FROM levels LEFT JOIN items USING (sku) WHERE on_hand <> 0 ORDER BY sku, location"
+_LEVELS = (
+    "FROM levels LEFT JOIN items USING (sku) WHERE on_hand OR shortfall ORDER BY sku, location"
+)
 
 
 def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
     """Return whether the headings are those of an export, whose cells an import takes literally."""
     level_columns = SPREADSHEET_COLUMNS if is_workbook else COLUMNS["levels"]
-    if tuple(headings) == level_columns:
+    if tuple(headings) in (level_columns, (*level_columns, SHORTFALL_COLUMN)):
         return True
     without_details = [heading for heading in headings if heading not in DETAIL_COLUMNS]
     return tuple(without_details) == COLUMNS["items"]
+
+
+def is_shortfall_column(label: str, headings: Sequence[str]) -> bool:
+    """Return whether a column has an export's shortfalls, and so needs no question or doubt."""
+    if label != SHORTFALL_COLUMN or label not in headings:
+        return False
+    before = tuple(headings[: headings.index(label)])
+    return before in (COLUMNS["levels"], SPREADSHEET_COLUMNS)
 
 
 class ConsistentExport:
@@ -112,7 +126,7 @@ class ConsistentExport:
         stocked: set[str] = set()
 
         def put(levels: Iterable[OnHand]) -> None:
-            with_stock = [level for level in levels if level.on_hand]
+            with_stock = [level for level in levels if not level.is_empty]
             self._put_levels(with_stock)
             if self._file.for_excel:
                 stocked.update(level.sku for level in with_stock)
@@ -153,8 +167,8 @@ class ConsistentExport:
 
     def _put_levels(self, levels: Iterable[Any]) -> None:
         """Store levels from a page or from the history, replacing their older values."""
-        rows = [(level.sku, level.location, level.on_hand) for level in levels]
-        self._rows.executemany("REPLACE INTO levels VALUES (?, ?, ?)", rows)
+        rows = [(level.sku, level.location, level.on_hand, level.shortfall) for level in levels]
+        self._rows.executemany("REPLACE INTO levels VALUES (?, ?, ?, ?)", rows)
 
     def _put_items(self, items: Iterable[ItemRow | Item]) -> None:
         """Store items, replacing their older values. JSON keeps the types that SQLite lacks."""
@@ -175,15 +189,21 @@ class ConsistentExport:
         return self._file.write(self.what, self._levels(), seq, digest_of(self._stock()))
 
     def _levels(self) -> Iterator[Sequence[Any]]:
-        """Yield the headings, then the levels with stock. Spreadsheets get names and units too."""
+        """Yield the headings, then the levels that have stock or are short."""
+        columns = SPREADSHEET_COLUMNS if self._file.for_excel else COLUMNS["levels"]
+        if self._rows.execute("SELECT 1 FROM levels WHERE shortfall LIMIT 1").fetchone():
+            columns = (*columns, SHORTFALL_COLUMN)
+        yield columns
         if not self._file.for_excel:
-            yield COLUMNS["levels"]
-            yield from self._rows.execute(f"SELECT sku, location, on_hand {_LEVELS}")
+            yield from self._rows.execute(f"SELECT {', '.join(columns)} {_LEVELS}")
             return
-        yield SPREADSHEET_COLUMNS
-        rows = self._rows.execute(f"SELECT sku, name, location, on_hand, unit, scale {_LEVELS}")
-        for sku, name, location, on_hand, unit, scale in rows:
-            yield sku, name, location, self._file.in_units(on_hand, scale), unit
+        in_units = self._file.in_units
+        rows = self._rows.execute(
+            f"SELECT sku, name, location, on_hand, unit, shortfall, scale {_LEVELS}"
+        )
+        for sku, name, location, on_hand, unit, shortfall, scale in rows:
+            row = sku, name, location, in_units(on_hand, scale), unit, in_units(shortfall, scale)
+            yield row[: len(columns)]
 
     def _items(self) -> Iterator[Sequence[Any]]:
         """Yield the headings, and then the items.
@@ -203,8 +223,9 @@ class ConsistentExport:
             details = compress((barcode_cell, point_cell), is_included)
             yield sku, name, unit, scale, attributes, discontinued, *details
 
-    def _stock(self) -> Iterator[tuple[str, int]]:
+    def _stock(self) -> Iterator[ItemTotal]:
         """Yield each SKU with its stock over all locations, from which the digest is computed."""
-        levels = self._rows.execute(f"SELECT sku, on_hand {_LEVELS}")
+        levels = self._rows.execute(f"SELECT sku, on_hand, shortfall {_LEVELS}")
         for sku, group in groupby(levels, lambda level: level[0]):
-            yield sku, sum(on_hand for _, on_hand in group)
+            _, on_hand, shortfalls = zip(*group, strict=True)
+            yield sku, sum(on_hand), sum(shortfalls)

@@ -13,6 +13,7 @@ from attrs import evolve
 
 from distinv._util.messages import Message
 from distinv.files.doubts import UNUSED_COLUMN, is_acknowledged, stays_checked
+from distinv.files.export.exporting import is_shortfall_column
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table
@@ -43,6 +44,8 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
     mapped = set()
     for label, position in listed.items():
         role = layout.columns[label]
+        if role == IGNORE and is_shortfall_column(label, columns.headings):
+            continue
         entry = f"columns.{label}"
         if layout.is_guess(entry):
             is_open = role in (IGNORE, "lot")  # A `Bin` may turn out to hold locations.

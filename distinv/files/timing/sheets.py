@@ -46,6 +46,10 @@ class _Level:
     figure: int = 0
     on_hand: int | None = None
     """The present stock, or None until an entry has been read."""
+    shortfall: int = 0
+    """The present shortfall. It is looked up only if there is a `shortfall_entry`."""
+    shortfall_entry: LedgerEntry | None = None
+    """The last entry of that kind that was read before the `overwrite`."""
     moved_after: int = 0
     moved_during: int = 0
     """The net movement within the period, such as on the day of a date without a time."""
@@ -63,7 +67,9 @@ class _Level:
         happened_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))
         if self.overwrite is not None or happened_us <= self.period.start_us:
             return
-        if entry.kind in ("set_on_hand", "apply_count"):
+        if entry.kind == "shortfall":  # This would cancel the sale or delivery beside it.
+            self.shortfall_entry = entry
+        elif entry.kind in ("set_on_hand", "apply_count"):
             self.overwrite = entry
         elif self._is_after(happened_us):
             self.moved_after += entry.delta
@@ -78,15 +84,23 @@ class _Level:
     def is_recounted(self) -> bool:
         """Whether a later count has found another figure, which this older one would overwrite."""
         entry = self.overwrite
-        if entry is None or entry.on_hand_after == self.figure or self.fits_now:
+        if entry is None or self._left_by(entry) == self.figure or self.fits_now:
             return False
         is_count = entry.kind == "apply_count" or entry.reason == COUNT
         return is_count and self._is_after(time_us_of(entry.occurred_at or entry.at))
 
+    def _left_by(self, overwrite: LedgerEntry) -> int:
+        """Return the stock after an overwrite, once that has cleared any shortfall."""
+        if self.shortfall_entry is not None and self.shortfall_entry.seq == overwrite.seq:
+            return self.shortfall_entry.on_hand_after
+        return overwrite.on_hand_after
+
     @property
     def fits_now(self) -> bool:
         """Whether the figure equals the present books, which suggests that it is current."""
-        return self.figure == self.on_hand
+        if self.on_hand is None:
+            return False
+        return self.figure == max(0, self.on_hand - self.shortfall)
 
     @property
     def fits_then(self) -> bool:
@@ -100,7 +114,7 @@ class _Level:
             return False  # The books before it were not read.
         if not self.figure:
             return False  # Every level began at 0, so a sold-out item fits any old date.
-        return self.on_hand - self.figure in (
+        return self.on_hand - self.shortfall - self.figure in (
             self.moved_after,
             self.moved_after + self.moved_during,
         )
@@ -144,7 +158,19 @@ class SheetCheck:
         elif not await self._read(levels, _PAGES_FOR_RECENT if reads_far else _PAGES_FOR_OLD):
             self.is_incomplete |= is_recent
             await self._read_sample(list(levels.values()), limits, is_recent=is_recent)
+        await self._read_shortfalls(levels)
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
+
+    async def _read_shortfalls(self, levels: dict[Key, _Level]) -> None:
+        """Look up the shortfalls that have changed, because ledger entries show only the change."""
+        keys = [key for key, level in levels.items() if level.shortfall_entry is not None]
+        for start in range(0, len(keys), LIMITS.lines_per_command):
+            known = await self._known(keys[start : start + LIMITS.lines_per_command])
+            if not known:
+                continue
+            with suppress(NotFound):  # The file may name a deleted location.
+                for row in await self._backend.query(query_builders.level_rows(known)):
+                    levels[row.sku, row.location].shortfall = row.shortfall
 
     def _levels(self, times: LineTimes, end_us: int) -> dict[Key, _Level]:
         """Return the levels whose time precedes the ledger's end, with their shelves added up.
