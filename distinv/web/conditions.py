@@ -44,11 +44,13 @@ def etag_of(value: object) -> str | None:
     The ETag includes a checksum as well as the version, because an expiring reservation or a
     database rollback can change the content without changing the version.
     """
-    # Waiting units and barcodes add nothing if there are none, so released ETags stay valid.
+    # Waiting units, shortfalls and barcodes add nothing if absent, so released ETags stay valid.
     content: tuple[object, ...]
     if isinstance(value, Level):
         content = value.on_hand, value.reserved, value.committed
-        if value.waiting:
+        if value.shortfall:
+            content += (value.waiting, value.shortfall)
+        elif value.waiting:
             content += (value.waiting,)
     elif isinstance(value, Item):
         attributes = sorted(value.attributes.items())

@@ -42,7 +42,7 @@ from distinv.errors import (
     StaleVersion,
 )
 from distinv.inventory.protocol.commands import check_key
-from distinv.model import Item, Level, Location, Receipt, Reservation
+from distinv.model import Item, Level, Location, Page, Receipt, Reservation
 from distinv.web.conditions import ANY, Conditions, Resource, not_met
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
@@ -420,12 +420,19 @@ async def _find_location(call: Call) -> Location | None:
 # --- stock ----------------------------------------------------------------------------------------
 
 
-query(
-    "/levels",
-    query_builders.list_levels,
-    LevelListing,
-    "List stock levels, ordered by SKU and location.",
-)
+@operation("GET", "/levels")
+async def list_levels(call: Call, query: LevelListing) -> Page[Level]:
+    """List stock levels, ordered by SKU and location."""
+    arguments = await query_arguments(call, query)
+    del arguments["short"]
+    if not query.short:
+        return await call.client.list_levels(**arguments)
+    for name in "below", "at":
+        if arguments.pop(name) is not None:
+            raise InvalidRequest(f"`short` cannot be combined with `{name}`.")
+    return await call.client.shortfalls(**arguments)
+
+
 query("/levels/{sku}", query_builders.level, LevelQuery)
 
 

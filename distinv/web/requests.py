@@ -258,6 +258,8 @@ class LevelListing(Listing):
     location: str | None = None
     below: int | None = None
     at: str | None = None
+    short: bool = False
+    """Whether to list only the levels that have a shortfall now. Excludes `below` and `at`."""
 
 
 class UncountedListing(Listing):

@@ -39,12 +39,16 @@ _ENUMS: dict[tuple[type, str], tuple[str, Sequence[str]]] = {
     (Identity, "may"): ("Right", [*RIGHTS]),
 }
 """The schema name and the values of each `str` field whose values are declared elsewhere."""
-_UNITS = {
+_DESCRIPTIONS = {
     **dict.fromkeys(MOMENTS, "A seq, or an ISO 8601 time with a time zone."),
     "ttl": "Time until the reservation expires, in seconds.",
     "lines": "Quantities, as whole numbers of each item's smallest unit (see its `scale`).",
+    "happened": (
+        "Whether the goods have already moved. The movement is then booked whatever the stock, and "
+        "missing units become the level's `shortfall`. `occurred_at` must be exact."
+    ),
 }
-"""Descriptions of the request fields whose type does not tell their unit."""
+"""Descriptions of the request fields whose type does not tell their unit or meaning."""
 
 
 def reference(name: str) -> dict[str, Any]:
@@ -154,8 +158,8 @@ class Schemas:
         properties: dict[str, Any] = {tag: {"type": "string", "enum": [config.tag]} for tag in tags}
         for field in fields:
             schema = self._field(kind, field.name, field.type)
-            if field.name in _UNITS:
-                schema.setdefault("description", _UNITS[field.name])
+            if field.name in _DESCRIPTIONS:
+                schema.setdefault("description", _DESCRIPTIONS[field.name])
             _add_default(schema, field.default, is_query=is_query)
             properties[field.name] = schema
         return {

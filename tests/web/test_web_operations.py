@@ -23,6 +23,7 @@ def test_every_client_method_has_a_route():
     under_other_names |= {name for name in methods if name.startswith("iter_")}
     under_other_names.add("decommission_server")  # Its released operation id is `dismiss_server`.
     under_other_names.add("set_reorder_point")
+    under_other_names.add("shortfalls")  # This is `/levels?short=true`.
     without_route = {"add_key", "use_key", "drop_key", "limits", "open", "aclose", "undo_import"}
     assert missing == under_other_names | without_route
 
