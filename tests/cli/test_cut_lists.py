@@ -43,7 +43,7 @@ def test_every_paged_command_says_that_its_list_is_cut(shop):
     shop("locations", "put", "cut")
     for sku in "CUT-1", "CUT-2":
         stocked(shop, sku)
-        shop("receive", f"{sku}=1@cut")
+        shop("ship", f"{sku}=1@cut", "--happened")
         shop("reorder-point", f"{sku}=50")
         shop("release", str(shop("reserve", f"{sku}=1", "--json").json["id"]))
     opening = "count", "open", "--location", "cut", "--json"
@@ -55,6 +55,7 @@ def test_every_paged_command_says_that_its_list_is_cut(shop):
         given = [operands[action.dest] for action in parser._actions if action.dest in operands]
         check_notice(shop, *parser.prog.split()[1:], *given)
     shop("count", "discard", operands["count"])
+    shop("receive", "CUT-1=2@cut", "CUT-2=2@cut")
     shop("reorder-point", "CUT-1=none", "CUT-2=none")
 
 

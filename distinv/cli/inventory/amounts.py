@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from distinv.model import Item, Line
 
 _QUANTITY_COLUMNS = frozenset(
-    {"on_hand", "reserved", "committed", "waiting", "available", "reorder_point"}
+    {"on_hand", "reserved", "committed", "waiting", "available", "shortfall", "reorder_point"}
     | {"delta", "on_hand_after", "quantity", "fulfilled", "open", "expected", "counted", "variance"}
 )
 _NOTES_MAX = 10

@@ -70,6 +70,15 @@ def add_timing(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def add_happened(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--happened",
+        action="store_true",
+        help="the goods have already moved: book them whatever the stock, with any missing units "
+        "as a shortfall; --occurred-at must then be exact",
+    )
+
+
 def add_lines(parser: argparse.ArgumentParser, text: str, *, required: bool = True) -> None:
     """Add the SKU=QUANTITY arguments, which `parse_line` reads."""
     parser.add_argument(

@@ -88,13 +88,25 @@ def add_levels(commands: Commands) -> None:
         )
         add_keep(parser)
         add_local(parser)
+    _add_shortages(commands)
+
+
+def _add_shortages(commands: Commands) -> None:
     low_stock = lists("list_low_stock", "low_stock", ("sku", "available", "reorder_point"))
     low = add_command(
         commands, "low-stock", low_stock, "list items at or below their reorder point"
     )
-    low.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
-    add_limit(low)
-    add_local(low)
+    short = add_command(
+        commands,
+        "shortfalls",
+        lists("shortfalls", "levels", LEVEL_COLUMNS),
+        "list goods that are sold, but not in the books",
+    )
+    short.add_argument("--location", help="show only this location (default: all locations)")
+    for parser in (low, short):
+        parser.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
+        add_limit(parser)
+        add_local(parser)
 
 
 def add_ledger(commands: Commands) -> None:

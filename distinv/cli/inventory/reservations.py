@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from distinv.cli.inventory.common import (
     add_command,
+    add_happened,
     add_limit,
     add_lines,
     add_local,
@@ -18,7 +19,13 @@ from distinv.cli.inventory.common import (
     parse_line,
 )
 from distinv.cli.inventory.handlers import call, read_pages, sends
-from distinv.cli.inventory.tables import print_reservations, print_unapplied, show_limited
+from distinv.cli.inventory.tables import (
+    LEVEL_COLUMNS,
+    print_reservations,
+    print_unapplied,
+    show,
+    show_limited,
+)
 from distinv.cli.options import Commands, count, duration, row_count, whole
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
@@ -112,6 +119,7 @@ def _add_changes(commands: Commands) -> None:
     for parser, verb in ((release, "release"), (fulfill, "ship")):
         text = f"an item and the quantity to {verb} (default: all open units)"
         add_lines(parser, text, required=False)
+    add_happened(fulfill)
     add_timing(fulfill)
     for parser in parsers:
         add_metadata(parser)
@@ -161,16 +169,18 @@ def _fulfill(options: argparse.Namespace) -> int:
     from distinv.api import calls
     from distinv.api.json_values import plain
 
-    # Unlike `fulfill`, `execute` returns a receipt, which says what a count already contained.
+    # Unlike `fulfill`, `execute` returns a receipt, with the levels and the late movements.
     lines = [parse_line(text) for text in options.lines] or None
-    receipt = call(
-        options, "execute", typed=lines or (), ops=[calls.fulfill(options.reservation, lines)]
-    )
+    shipment = calls.fulfill(options.reservation, lines, happened=options.happened)
+    receipt = call(options, "execute", typed=lines or (), ops=[shipment])
     reservation = evolve(receipt.reservations[-1], replayed=receipt.replayed)
     if options.json:
-        print_json(plain(reservation) | {"already_counted": receipt.already_counted})
+        details = {"already_counted": receipt.already_counted, "short_levels": receipt.short_levels}
+        print_json(plain(reservation) | details)
     else:
         _show(options, reservation)
+        if receipt.short_levels:
+            show(options, {}, LEVEL_COLUMNS, receipt.short_levels)
         print_unapplied(options, receipt)
     return DONE
 

@@ -6,6 +6,7 @@ from functools import partial
 
 from distinv.cli.inventory.common import (
     add_command,
+    add_happened,
     add_lines,
     add_metadata,
     add_sourcing,
@@ -31,6 +32,8 @@ def add_to(commands: Commands) -> None:
             add_sourcing(parser)
         else:
             parser.add_argument("--location", default="main", help="location of the stock")
+        if name != "adjust":
+            add_happened(parser)
         add_timing(parser)
         add_metadata(parser)
     transfer = add_command(
@@ -70,5 +73,6 @@ def add_to(commands: Commands) -> None:
         action="store_false",
         help="record the return of a sale without adding the goods to the stock",
     )
+    add_happened(reverse)
     add_timing(reverse)
     add_metadata(reverse)

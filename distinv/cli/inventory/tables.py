@@ -23,6 +23,7 @@ LEVEL_COLUMNS = (
     "waiting",
     "available",
     "version",
+    "shortfall",
 )
 _RESERVATION_COLUMNS = (
     "id",
@@ -37,7 +38,7 @@ _RESERVATION_COLUMNS = (
     "actor",
     "version",
 )
-_OPTIONAL_COLUMNS = frozenset({"waiting", "superseded", "barcodes", "occurred_at"})
+_OPTIONAL_COLUMNS = frozenset({"waiting", "shortfall", "superseded", "barcodes", "occurred_at"})
 """Columns that `show` prints only if a row has a value for them."""
 _OPEN_STATES = ("held", "committed", "waiting")
 _ABOUT_CLAIMS = (
@@ -71,7 +72,25 @@ def show(
         cells = [[getattr(row, name) for name in columns] for row in rows]
         items = [measured_item(options, getattr(row, "sku", ""), owner or row) for row in rows]
         print_quantities(columns, cells, items, title=title)
+        if note := _shortfall_note(rows):
+            say_aside(f"note: {note}")
     return DONE
+
+
+def _shortfall_note(rows: Sequence[object]) -> str | None:
+    """Return the explanation for a table that shows a shortfall, or None for any other table."""
+    from distinv.model import CountLine, LedgerEntry, Level
+
+    if any(isinstance(row, Level) and row.shortfall for row in rows):
+        return (
+            "the units of a shortfall are sold, but not in the books. Enter the missing delivery "
+            "or count the item."
+        )
+    if any(isinstance(row, LedgerEntry) and row.kind == "shortfall" for row in rows):
+        return "a shortfall entry adds units that are sold, but not in the books, or pays them off."
+    if any(isinstance(row, CountLine) and row.expected < 0 for row in rows):
+        return "`expected` is negative because of units that were sold, but not in the books."
+    return None
 
 
 def show_page(

@@ -178,7 +178,7 @@ def _add(options: argparse.Namespace, table: RunningTable, change: Change | Prog
 
 
 def _about_level(change: Change, line: ChangeLine, item: Item | None) -> str:
-    """Name a change's subjects, and the units of one level that have been shipped or wait."""
+    """Name a change's subjects, and the units of one level that are shipped, wait or are short."""
     from distinv.model import Reservation
 
     parts = []
@@ -189,6 +189,8 @@ def _about_level(change: Change, line: ChangeLine, item: Item | None) -> str:
                 parts.append(f"{for_output(item, each.quantity)} fulfilled")
     if line.waiting:
         parts.append(f"{for_output(item, line.waiting)} waiting")
+    if line.shortfall:
+        parts.append(f"{for_output(item, line.shortfall)} sold, but not in the books")
     return ", ".join(parts)
 
 
