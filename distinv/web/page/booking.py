@@ -13,6 +13,8 @@ from distinv.model import LedgerEntry, Line, Receipt
 
 _PAGE_ROWS = 250
 _TIMEOUT_S = 2.0
+_SIDE_EFFECTS = ("already_counted", "shortfall")
+"""The kinds of ledger entries that only accompany a movement."""
 
 
 @frozen
@@ -26,6 +28,8 @@ class Booking:
     undo_key: str | None = None
     already_counted: Sequence[str] = ()
     """SKUs whose stock the command left unchanged, because a count included the movement."""
+    shortfall_changes: Sequence[Line] = ()
+    """The changes of shortfalls by the command or, if it is undone, by the undo."""
 
     @property
     def lines(self) -> list[Line]:
@@ -51,7 +55,7 @@ class Booking:
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
     """Read a command from the ledger. Its notice may be reopened after the command was undone."""
     all_entries = await _entries(client, seq)
-    entries = [entry for entry in all_entries if entry.kind != "already_counted"]
+    entries = [entry for entry in all_entries if entry.kind not in _SIDE_EFFECTS]
     undos = await _undos_of(client, seq)
     last_seq = undos[-1] if undos else seq
     # An undo can itself be undone. The command then counts again, and needs a new undo key.
@@ -62,9 +66,16 @@ async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = F
             is_undone,
             undo_key=_key_of(last_seq),
             already_counted=_left_unchanged(all_entries),
+            shortfall_changes=_shortfall_changes(all_entries),
         )
-    counted_since = _left_unchanged(await _entries(client, last_seq))
-    return Booking(seq, entries, is_undone=True, counted_since=counted_since)
+    undo_entries = await _entries(client, last_seq)
+    return Booking(
+        seq,
+        entries,
+        is_undone=True,
+        counted_since=_left_unchanged(undo_entries),
+        shortfall_changes=_shortfall_changes(undo_entries),
+    )
 
 
 async def _undos_of(client: InventoryClient, seq: int) -> list[int]:
@@ -82,7 +93,7 @@ async def _undos_of(client: InventoryClient, seq: int) -> list[int]:
 
 def _left_unchanged(entries: list[LedgerEntry]) -> list[str]:
     """Return the SKUs whose stock a command did not change, because they were counted since."""
-    changes = _changes(entries)
+    changes = _changes([entry for entry in entries if entry.kind != "shortfall"])
     skus = [
         entry.sku
         for entry in entries
@@ -90,6 +101,11 @@ def _left_unchanged(entries: list[LedgerEntry]) -> list[str]:
         if entry.kind == "already_counted" and not changes[entry.sku, entry.location]
     ]
     return list(dict.fromkeys(skus))
+
+
+def _shortfall_changes(entries: list[LedgerEntry]) -> list[Line]:
+    changes = _changes([entry for entry in entries if entry.kind == "shortfall"])
+    return [Line(sku, delta, location) for (sku, location), delta in changes.items() if delta]
 
 
 def _changes(entries: list[LedgerEntry]) -> Counter[tuple[str, str]]:

@@ -14,6 +14,7 @@ from distinv.model import Count, CountLine, Item, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
+from distinv.web.page.movements import moved_since
 from distinv.web.page.queued_counts import SCAN, TOTAL, QueuedCount, dated_line
 from distinv.web.page.typed_times import FIELD_CHARS, past_time
 from distinv.web.page.visit import Visit
@@ -137,8 +138,7 @@ async def _check_unmoved(
     count = await visit.client.get_count(number)
     if not is_total and _line_of(count, sku):
         return  # The line already has the time of its first scan.
-    moved = visit.client.iter_ledger(sku=sku, location=count.location, since=scanned)
-    if await anext(moved, None) is not None:
+    if await moved_since(visit, sku, count.location, scanned):
         raise FormError(_("The stock has changed since the count. Enter a new total."))
 
 
@@ -185,7 +185,7 @@ async def _subtract_one(visit: Visit, count: Count, line: CountLine) -> None:
             return
     # Protocol 3 compares a total with the current stock, which may have moved since the count.
     level = await client.level(sku, count.location)
-    total = level.on_hand + line.variance - 1
+    total = level.on_hand - level.shortfall + line.variance - 1
     if total < 0:
         raise FormError(_("The stock has changed since the count. Enter a new total."))
     await client.record_count(count.id, {sku: total})

@@ -121,7 +121,7 @@ def _render(
         before=before,
         shared=shared,
         limits=LIMITS,
-        has_stock=any(level.on_hand or level.waiting for level in levels),
+        has_stock=any(level.on_hand or level.waiting or level.shortfall for level in levels),
         other_codes=[code for name, code in attributes if name.lower() in BARCODE_ATTRIBUTES],
     )
 

@@ -41,9 +41,9 @@ async def _show(visit: Visit) -> Response:
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
     visit.stop_if_unchanged(item.version, quantities, stocks, available, shortage, reorder_point)
-    entries = await _history(visit, item.sku)
     if visit.location:
         levels = [copy.level(item.sku, visit.location)]
+    entries = await _history(visit, item.sku)
     charted = _since_change_of_unit(entries or (), item)
     return visit.render(
         "article",
@@ -123,7 +123,7 @@ def _since_change_of_unit(movements: Sequence[Movement], item: Item) -> list[Led
 
 
 class Curve(NamedTuple):
-    """Chart of an item's total on-hand quantity over time."""
+    """Chart of an item's total stock over time: the units on hand, minus any shortfall."""
 
     path: str
     """SVG path data for a 100 by 100 view box."""
@@ -131,25 +131,46 @@ class Curve(NamedTuple):
     highest: int
     start: datetime
     end: datetime
+    zero: float
+    """The y coordinate of a stock of 0."""
 
 
 def curve_of(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> Curve:
     """Build the chart from ledger entries. `entries` is sorted newest first and is never empty.
 
-    `levels` supplies the stock at locations that the entries do not mention.
+    `levels` supplies the stock at locations that the entries do not mention, and the shortfalls.
+    They must have been read before the entries.
     """
     on_hand = {level.location: level.on_hand for level in levels}
     on_hand |= {entry.location: entry.on_hand_after for entry in reversed(entries)}
-    total = sum(on_hand.values())
+    total = sum(on_hand.values()) - _shortfall_after(entries, levels)
     # Steps are keyed by seq, so that a transfer is a single step of zero height.
     steps: dict[int, tuple[datetime, int]] = {}
     for entry in entries:
         steps.setdefault(entry.seq, (entry.at, total))
-        total -= entry.delta
+        if entry.kind != "shortfall":
+            total -= entry.delta
     totals = [total, *[after for _, after in steps.values()]]
-    start, end, top = entries[-1].at, entries[0].at, max(totals) or 1
-    path = f"M0 {100 - 100 * total / top:.1f}"
+    start = entries[-1].at
+    end = entries[0].at
+    bottom = min(0, *totals)
+    span = max(0, *totals) - bottom or 1
+
+    def y_of(quantity: int) -> float:
+        return round(100 - 100 * (quantity - bottom) / span, 1)
+
+    path = f"M0 {y_of(total)}"
     for at, after in reversed(steps.values()):
         x = 2 + 96 * (at - start) / (end - start) if end > start else 2
-        path += f"H{x:.2f}V{100 - 100 * after / top:.1f}"
-    return Curve(f"{path}H100", min(totals), max(totals), start, end)
+        path += f"H{x:.2f}V{y_of(after)}"
+    return Curve(f"{path}H100", min(totals), max(totals), start, end, y_of(0))
+
+
+def _shortfall_after(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> int:
+    """Return the total shortfall after the entries, some of which may be newer than the levels."""
+    versions = {level.location: level.version for level in levels}
+    shortfall = sum(level.shortfall for level in levels)
+    for entry in entries:
+        if entry.kind == "shortfall" and entry.seq > versions.get(entry.location, 0):
+            shortfall += entry.delta
+    return shortfall

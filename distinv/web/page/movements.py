@@ -7,6 +7,7 @@ integers, so the current item would show 1.5 kg as 0.015 kg or as 15.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import NamedTuple
 
 from distinv.api.backend import backend_of
@@ -26,3 +27,9 @@ async def movements_of(visit: Visit, entries: Sequence[LedgerEntry]) -> list[Mov
     items = {sku: visit.item(sku) for sku in {entry.sku for entry in entries}}
     booked = await items_at_booking(backend_of(visit.client), entries, items, READ_TIMEOUT_S)
     return list(map(Movement, entries, booked))
+
+
+async def moved_since(visit: Visit, sku: str, location: str, since: datetime) -> list[LedgerEntry]:
+    """Return a level's entries, except for changes of its shortfall, with which no goods move."""
+    entries = visit.client.iter_ledger(sku=sku, location=location, since=since)
+    return [entry async for entry in entries if entry.kind != "shortfall"]

@@ -44,9 +44,11 @@ class OrderLine(NamedTuple):
     shipped: int
     cancelled: int
     missing: int
-    """Units that have to arrive before the line can be shipped."""
+    """Units of a backorder that the free stock does not cover."""
     is_contested: bool
     """Whether the stock is too small for all backorders that wait for it."""
+    is_short: bool
+    """Whether the line is open at a level with a shortfall, so that its goods may be gone."""
 
 
 def routes() -> list[PageRoute]:
@@ -59,7 +61,8 @@ def routes() -> list[PageRoute]:
 
 async def _orders(visit: Visit) -> Response:
     copy = visit.stock.copy
-    visit.stop_if_unchanged(copy.orders_position(visit.location), bool(copy.till_claims))
+    short = [(level.sku, level.location) for level in copy.shortfalls()]
+    visit.stop_if_unchanged(copy.orders_position(visit.location), bool(copy.till_claims), short)
     return visit.render(
         "orders",
         show=_show(visit),
@@ -85,8 +88,9 @@ async def _order(visit: Visit) -> Response:
         page=page,
         pages=pages,
         goods=_goods_of(lines),
-        has_claimed_goods=any(
-            line.missing and visit.is_claimed(line.item.sku, line.location) for line in lines
+        is_short=any(line.is_short for line in lines),
+        lacks_oversold_goods=any(
+            line.missing and visit.is_oversold(line.item.sku, line.location) for line in lines
         ),
         may_advance=order.state in _OPEN and visit.may("sell", locations),
     )
@@ -254,10 +258,10 @@ def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
     lines = []
     for sku, location in sorted(unshipped | shipped):
         quantity = unshipped.get((sku, location), 0)
+        level = visit.stock.copy.level(sku, location)
         missing = 0
         is_contested = False
         if order.state == "waiting" and quantity > 0:
-            level = visit.stock.copy.level(sku, location)
             free = _free_units(visit, level, location)
             # Claimed units have left the shelf, however old this order is.
             claimed = visit.stock.copy.till_claims.units(sku, location).waiting
@@ -271,6 +275,7 @@ def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
             cancelled=0 if is_open else quantity,
             missing=missing,
             is_contested=is_contested,
+            is_short=is_open and quantity > 0 and level.shortfall > 0,
         )
         lines.append(line)
     return lines
@@ -289,10 +294,12 @@ def _free_units(visit: Visit, level: Level, location: str) -> int:
     return level.on_hand - level.reserved - level.committed
 
 
-def _goods_of(lines: list[OrderLine]) -> Literal["missing", "contested", "there", ""]:
+def _goods_of(lines: list[OrderLine]) -> Literal["missing", "contested", "doubtful", "there", ""]:
     """Return whether the goods for the open lines are there, or "" if no line is open."""
     if any(line.missing for line in lines):
         return "missing"
     if any(line.is_contested for line in lines):
         return "contested"
+    if any(line.is_short for line in lines):
+        return "doubtful"
     return "there" if any(line.open for line in lines) else ""

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple, get_args
 
+from attrs import evolve
 from starlette.responses import Response
 
 from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError
-from distinv.model import MAIN, Change, Item, Reservation
+from distinv.model import MAIN, Change, ChangeLine, Item, Reservation
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -48,8 +50,11 @@ class Stock(NamedTuple):
     on_hand: int
     reserved: int
     waiting: int
-    claimed: int
-    """Units that are sold, but not in the books. `reserved` and `waiting` exclude them."""
+    oversold: int
+    """Units that are sold, but not in the books: shortfalls, and the claims of tills.
+
+    `reserved` and `waiting` exclude the claims.
+    """
     available: int
     available_anywhere: int
     reorder_point: int | None
@@ -81,9 +86,23 @@ async def _overview(visit: Visit) -> Response:
         rows=[stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice((change for change in copy.recent() if change.lines), RECENT)),
         leaves_claim=_leaves_claim,
+        moved_lines=_moved_lines,
         servers_are_well=_are_servers_well(visit),
         elections=elections,
     )
+
+
+def _moved_lines(change: Change) -> list[ChangeLine]:
+    """Return a change's lines with the units that moved, which `on_hand` hides at a short level."""
+    covered: Counter[tuple[str, str]] = Counter()
+    for entry in change.entries:
+        if entry.kind == "shortfall":
+            covered[entry.sku, entry.location] += entry.delta
+    if not covered:
+        return list(change.lines)
+    return [
+        evolve(line, delta=line.delta - covered[line.sku, line.location]) for line in change.lines
+    ]
 
 
 def _leaves_claim(change: Change) -> bool:
@@ -128,13 +147,14 @@ async def table(visit: Visit) -> Table:
     copy = visit.stock.copy
     chosen = _filter(visit)
     _total, items = chosen.find(copy, 0, len(copy.items))
-    claim_headings = [_("Sold, but not in the books")] if copy.till_claims else []
+    is_oversold = bool(copy.till_claims or copy.shortfalls())
+    oversold_headings = [_("Sold, but not in the books")] if is_oversold else []
 
     def amounts(item: Item, *numbers: int | None) -> Row:
         return [None if number is None else item.from_units(number) for number in numbers]
 
-    def claimed(stock: Stock) -> Row:
-        return amounts(stock.item, stock.claimed) if claim_headings else []
+    def oversold(stock: Stock) -> Row:
+        return amounts(stock.item, stock.oversold) if oversold_headings else []
 
     def levels() -> Iterator[Row]:
         for item in items:
@@ -142,21 +162,21 @@ async def table(visit: Visit) -> Table:
                 stock = stock_of(copy, item, location)
                 numbers = stock.on_hand, stock.reserved, stock.waiting, stock.available
                 row = amounts(item, *numbers, stock.reorder_point)
-                yield [item.sku, item.name, item.unit, *row, location, *claimed(stock)]
+                yield [item.sku, item.name, item.unit, *row, location, *oversold(stock)]
 
     def shortages() -> Iterator[Row]:
         for item in items:
             stock = stock_of(copy, item, "")
             row = amounts(item, stock.available, stock.waiting, stock.reorder_point)
-            yield [item.sku, item.name, item.unit, *row, *claimed(stock)]
+            yield [item.sku, item.name, item.unit, *row, *oversold(stock)]
 
     headings = [_("SKU"), _("Name"), _("Unit")]
     if chosen.show == "all":
         headings += [_("On hand"), _("Reserved"), _("Backordered"), _("Available")]
         headings += [_("Reorder point"), _("Location")]
-        return Table("stock", headings + claim_headings, cooperatively(levels()))
+        return Table("stock", headings + oversold_headings, cooperatively(levels()))
     headings += [_("Available at all locations"), _("Backordered"), _("Reorder point")]
-    return Table(f"stock-{chosen.show}", headings + claim_headings, cooperatively(shortages()))
+    return Table(f"stock-{chosen.show}", headings + oversold_headings, cooperatively(shortages()))
 
 
 def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]:
@@ -184,7 +204,7 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
         sum(level.on_hand for level in levels),
         sum(level.reserved + level.committed for level in levels) - claimed.committed,
         sum(level.waiting for level in levels) - claimed.waiting,
-        claimed.total,
+        sum(level.shortfall for level in levels) + claimed.total,
         sum(level.available for level in sellable),
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),

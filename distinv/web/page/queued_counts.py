@@ -25,6 +25,7 @@ from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.model import datetime_of
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
+from distinv.web.page.movements import moved_since
 from distinv.web.page.visit import Visit
 
 # The reasons of the page's commands. The history does not otherwise tell adding from replacing.
@@ -99,8 +100,7 @@ class QueuedCount:
         _ = self._visit.language
         client = self._visit.client
         count = await client.get_count(self._number)
-        entries = client.iter_ledger(sku=self._sku, location=count.location, since=self._earliest)
-        async for entry in entries:
+        for entry in await moved_since(self._visit, self._sku, count.location, self._earliest):
             if self._earliest < (entry.occurred_at or entry.at) <= self._latest:
                 raise FormError(
                     _("The time of this entry is unknown, because the device’s clock was changed.")
@@ -147,9 +147,7 @@ class QueuedCount:
         """
         if total.counted:
             return True
-        client = self._visit.client
-        moved = client.iter_ledger(sku=self._sku, location=location, since=self._earliest)
-        return await anext(moved, None) is not None
+        return bool(await moved_since(self._visit, self._sku, location, self._earliest))
 
     def _counted_again(self) -> str:
         _ = self._visit.language

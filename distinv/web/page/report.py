@@ -54,7 +54,9 @@ async def table(visit: Visit) -> Table:
         "adjusted": _("Adjusted"),
         "count_difference": _("Count difference"),
         "unknown": _("Undone, original archived"),
+        "shortfall": _("Sold, but not in the books (change)"),
         "closing": _("Closing stock"),
+        "closing_shortfall": _("Sold, but not in the books (closing)"),
         "unknown_entries": _("Entries with an archived original"),
     }
     headings = [labels[column] for column in report.headings()]

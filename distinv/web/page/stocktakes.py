@@ -41,7 +41,7 @@ class Total(NamedTuple):
     measure: Item
     """A substitute item with that unit, and the scale of the two sums."""
     surplus: int
-    shortfall: int
+    deficit: int
 
 
 class Uncounted(NamedTuple):
@@ -120,6 +120,7 @@ async def stocktake(
         page=page,
         pages=pages,
         uncounted=uncounted,
+        expected=partial(_expected, visit, count),
         differences=len(differences),
         totals=_totals(visit, differences),
         last=next((line for line in count.lines if line.sku == visit.query.get("last")), None),
@@ -224,14 +225,13 @@ async def _apply(visit: Visit, number: int) -> Response:
 async def table(visit: Visit) -> Table:
     """Return the counted lines for a download, or a sheet on which to count the others."""
     _ = visit.language
-    copy = visit.stock.copy
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     headings = [_("SKU"), _("Name"), _("Unit"), _("Location"), _("Expected"), _("Counted")]
 
     def blank(skus: list[str]) -> Iterator[Row]:
         for item in map(visit.item, skus):
-            on_hand = item.from_units(copy.level(item.sku, count.location).on_hand)
-            yield item.sku, item.name, item.unit, count.location, on_hand, None
+            expected = item.from_units(_expected(visit, count, item.sku))
+            yield item.sku, item.name, item.unit, count.location, expected, None
 
     def counted() -> Iterator[Row]:
         for line in _differences_first(count):
@@ -249,19 +249,32 @@ async def table(visit: Visit) -> Table:
     return Table(f"stocktake-{count.id}", [*headings, _("Difference")], cooperatively(counted()))
 
 
+def _expected(visit: Visit, count: Count, sku: str) -> int:
+    """Return the quantity with which a count would be compared now. It can be negative."""
+    level = visit.stock.copy.level(sku, count.location)
+    return level.on_hand - level.shortfall
+
+
 def _differences_first(count: Count) -> list[CountLine]:
     return sorted(count.lines, key=lambda line: line.superseded or not line.variance)
 
 
 async def _uncounted(visit: Visit, count: Count) -> Uncounted:
-    """Return the SKUs that have stock at an open stocktake's location, but no line."""
+    """Return the SKUs that an open stocktake lacks, although they have stock or are oversold."""
     if count.state != "open":
         return Uncounted([])
     if visit.query.get("since"):
         return await _uncounted_since(visit, count)
     counted = {line.sku for line in count.lines}
-    stocked = visit.stock.copy.stocked(count.location)
-    return Uncounted([sku for sku in stocked if sku not in counted])
+    copy = visit.stock.copy
+    skus = copy.stocked(count.location)
+    claims = copy.till_claims.oldest_first()
+    claimed = [
+        line.sku for claim in claims for line in claim.lines if line.location == count.location
+    ]
+    if claimed:
+        skus = sorted({*skus, *claimed})
+    return Uncounted([sku for sku in skus if sku not in counted])
 
 
 async def _uncounted_since(visit: Visit, count: Count) -> Uncounted:
@@ -283,7 +296,7 @@ async def _uncounted_since(visit: Visit, count: Count) -> Uncounted:
 
 
 def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:
-    """Add up the surpluses and the shortfalls by unit, at the finest scale of each unit."""
+    """Add up the surpluses and the deficits by unit, at the finest scale of each unit."""
     by_unit: dict[str, list[tuple[int, int]]] = {}
     for line in lines:
         item = visit.item(line.sku)

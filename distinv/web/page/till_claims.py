@@ -1,4 +1,4 @@
-"""Views of the goods that tills have sold, but that are not in the books.
+"""Views of the goods that are sold, but not in the books: shortfalls, and the claims of tills.
 
 Only the till may fulfill its claim, because only the till knows the time of the sale.
 """
@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError, ReservationClosed
-from distinv.model import Reservation
+from distinv.model import Level, Reservation
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
 from distinv.web.page.visit import PageRoute, Visit
@@ -22,10 +22,18 @@ def routes() -> list[PageRoute]:
 async def _list(visit: Visit) -> Response:
     copy = visit.stock.copy
     visit.stop_if_unchanged(copy.position)
-    claims = copy.till_claims.oldest_first(visit.query.get("sku", ""))
-    page, pages = page_number(visit, len(claims))
-    shown = claims[(page - 1) * ROWS : page * ROWS]
-    return visit.render("claims", claims=shown, page=page, pages=pages)
+    sku = visit.query.get("sku", "")
+    short_levels = [level for level in copy.shortfalls() if sku in ("", level.sku)]
+    rows = [*short_levels, *copy.till_claims.oldest_first(sku)]
+    page, pages = page_number(visit, len(rows))
+    shown = rows[(page - 1) * ROWS : page * ROWS]
+    return visit.render(
+        "claims",
+        short_levels=[row for row in shown if isinstance(row, Level)],
+        claims=[row for row in shown if isinstance(row, Reservation)],
+        page=page,
+        pages=pages,
+    )
 
 
 def show(visit: Visit, claim: Reservation) -> Response:

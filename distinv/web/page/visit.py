@@ -268,9 +268,13 @@ class Visit:
         rest = _("and {count} more", count=_.number(len(names) - count))
         return f"{shown} {rest}"
 
-    def is_claimed(self, sku: str, location: str = "") -> bool:
-        """Return whether units of an item are sold, but not in the books."""
-        return self.stock.copy.till_claims.units(sku, location).total > 0
+    def is_oversold(self, sku: str, location: str) -> bool:
+        """Return whether units of a level are sold, but not in the books."""
+        copy = self.stock.copy
+        return copy.level(sku, location).shortfall + copy.till_claims.units(sku, location).total > 0
+
+    def has_oversold_goods(self) -> bool:
+        return bool(self.stock.copy.till_claims or self.stock.copy.shortfalls())
 
     def ordered_obstacles(self, error: ShortageError) -> dict[Shortage, Obstacle]:
         """Return the shortages that orders have caused, with no committed claim among them."""
@@ -466,9 +470,10 @@ class Visit:
         obstacles = self.ordered_obstacles(error)
         skus = "; ".join(self._describe(short, obstacles.get(short)) for short in error.shortages)
         if len(obstacles) == len(error.shortages) and obstacles:
-            return _("Not booked: open orders prevent lowering the stock of {skus}.", skus=skus)
-        text = _("Not booked: not enough stock of {skus}.", skus=skus)
-        if any(self.is_claimed(short.sku, short.location) for short in error.shortages):
+            text = _("Not booked: open orders prevent lowering the stock of {skus}.", skus=skus)
+        else:
+            text = _("Not booked: not enough stock of {skus}.", skus=skus)
+        if any(self.is_oversold(short.sku, short.location) for short in error.shortages):
             hint = _("Some of these goods are sold, but not in the books. See the item's page.")
             return f"{text} {hint}"
         return text
