@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
+from attrs import evolve
+
 from distinv.config import Limits
 from distinv.testing.reference.model import OPENING, Operation, ReferenceModel
 from distinv.testing.reference.operations import COMMANDS, Draw
@@ -16,6 +18,7 @@ TOPICS = [
     ["apply_count", "record_count", "set_on_hand", "reverse", "transfer"],
     ["amend", "fulfill", "release", "backorder", "commit", "reverse"],
     ["set_on_hand", "purchase", "reverse", "reverse"],
+    ["purchase", "reserve", "reserve", "backorder", "set_thresholds", "apply_count", "reverse"],
 ]
 """Groups of commands whose rules interact."""
 
@@ -29,7 +32,8 @@ class Workload:
 
     def __init__(self, random: Random) -> None:
         one_item = Draw(random, skus=("C",), locations=(*["main"] * 9, "back"), ttls=(5, 60, 60))
-        self.draw = random.choice([Draw(random), one_item])
+        draw = random.choice([Draw(random), one_item])
+        self.draw = evolve(draw, happened_share=random.choice([0, 0.3, 0.7]))
         self.model = ReferenceModel(LIMITS)
         self._names = ["receive", "ship", *["put_item"] * self.draw.one(0, 4)]
         topic = self.draw.one([], [], *TOPICS)

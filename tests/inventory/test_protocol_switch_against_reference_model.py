@@ -71,6 +71,24 @@ def test_store_matches_reference_model_across_protocol_switches(first, protocols
         compare(workload, seed, protocols)
 
 
+class OversellingWorkload(CountingWorkload):
+    """Adds sales beyond the stock, and the carts and orders that compete for its units."""
+
+    def __init__(self, random):
+        super().__init__(random)
+        self.draw = evolve(self.draw, happened_share=0.7)
+        orders = random.choice([[], ["reserve"] * 2, ["reserve", "backorder", "fulfill", "amend"]])
+        self._names += ["purchase", "purchase", *orders]
+
+
+@pytest.mark.parametrize("workload", [Workload, OversellingWorkload])
+@pytest.mark.parametrize("protocols", [(3, 7, 8, 8), (8, 8, 8)], ids=["upgraded", "new"])
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
+def test_store_matches_reference_model_with_shortfalls(first, protocols, workload):
+    for seed in range(first, first + 5):
+        compare(workload, seed, protocols)
+
+
 class CapitalizingWorkload(CountingWorkload):
     def operations(self, *counts):
         operations = super().operations(*counts)

@@ -22,7 +22,9 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.runtime.maintenance.rewind import rewind
 from distinv.wire.batch import ClusterSettings
 
-TABLES = "items levels thresholds reservations counts last_counts reversals partial_reversals"
+TABLES = (
+    "items levels shortfalls thresholds reservations counts last_counts reversals partial_reversals"
+)
 TINY_CACHE = Limits(levels_cached=2, ledger_block_rows=3)
 
 
@@ -40,7 +42,7 @@ class History:
         self.log.append(ClusterSettings(2, ()))
         self.session = self.log.open()
         self.send(OPENING)
-        for protocol in (3, 4):
+        for protocol in (3, 4, 8):
             for _ in range(50):
                 self.step()
             self.log.append(ClusterSettings(protocol, ()))

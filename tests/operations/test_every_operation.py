@@ -177,7 +177,7 @@ def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
         (effect,) = [each for each in record.effects if each.kind == operation.kind]
         if operation.reason is None:
             assert not any(line.delta for line in effect.lines)
-        reasons = {row.reason for row in ledger_rows(record)}
+        reasons = {row.reason for row in ledger_rows(record) if row.kind != "shortfall"}
         assert reasons <= {operation.about.reason or operation.reason}
 
 
@@ -395,7 +395,8 @@ def may_be_rejected(steps):
     if any(isinstance(each, d.OfStocktake | d.NewStocktake | d.OfCommand) for each in targets):
         return True
     numbers = {partition_number(each.sku, 2) for each in targets if hasattr(each, "sku")}
-    return operation.across is d.Across.REJECTED and len(numbers) > 1
+    needs_one_partition = operation.across is d.Across.REJECTED or operation.about.has_happened
+    return needs_one_partition and len(numbers) > 1
 
 
 @pytest.mark.slow

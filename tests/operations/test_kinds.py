@@ -13,7 +13,7 @@ from distinv.inventory.protocol.kinds import MOVEMENTS, Role
 def test_every_kind_that_changes_stock_has_one_role():
     assert MOVEMENTS.keys() == set(Kind) - NON_MOVING_KINDS
     overwriting = {kind for kind, each in MOVEMENTS.items() if each.role is Role.OVERWRITING}
-    assert MOVEMENTS.keys() - LATE_KINDS == {*overwriting, Kind.ALREADY_COUNTED}
+    assert MOVEMENTS.keys() - LATE_KINDS == {*overwriting, Kind.ALREADY_COUNTED, Kind.SHORTFALL}
 
 
 def test_every_kind_without_an_operation_is_classified():

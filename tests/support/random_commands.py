@@ -86,4 +86,17 @@ class RandomCommands:
                 lambda: calls.apply_count(count, if_version=earlier),
                 lambda: calls.put_item(sku, barcodes=pick([[], ["1"], ["1", "2"]])),
             ]
+        if self.protocol >= 8:
+            builders += [
+                *[lambda: calls.purchase(lines, happened=True, **at)] * 3,
+                *[lambda: calls.receive(lines, happened=True, **at)] * 2,
+                lambda: calls.fulfill(order, happened=True, **about),
+                lambda: calls.reverse(earlier, happened=True, **about),
+                lambda: calls.execute(
+                    [
+                        calls.reserve(lines, ttl=600, **at),
+                        calls.purchase({sku: 4}, happened=True, **at),
+                    ]
+                ),
+            ]
         return pick(builders)()

@@ -9,9 +9,11 @@ from distinv.config import Limits
 from distinv.inventory.protocol import commands
 from distinv.testing.reference.model import ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS
+from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
 from distinv.testing.simulator.cluster.workload import SETUP, Workload
 from distinv.testing.virtual_network import EPOCH_US
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
 def test_workload_generates_every_command_of_the_reference_model() -> None:
@@ -49,10 +51,29 @@ def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
     for seed in range(30):
         history = History(Limits())
         model, workload = history.model, Workload(Random(seed), history, any_command=True)
-        model.state.protocol = 3
+        model.state.protocol = NEWEST_PROTOCOL
         model.pass_time(EPOCH_US)
         for command in SETUP:
             model.execute(command.operations)
         for _ in range(100):
             reached |= cases_of(model, [*workload.next().operations])
     assert len(reached) == 10, reached
+
+
+@pytest.mark.slow
+def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
+    creating, paying = set(), set()
+    for seed in range(30):
+        history = History(Limits())
+        model, workload = history.model, Workload(Random(seed), history, any_command=True)
+        model.state.protocol = NEWEST_PROTOCOL
+        for command in SETUP:
+            model.execute(command.operations)
+        for step in range(100):
+            model.pass_time(EPOCH_US + step * 20_000)
+            model.execute(workload.next().operations)
+        for change in model.changes:
+            for entry in matching(change["entries"], kind="shortfall"):
+                (creating if entry["delta"] > 0 else paying).add(change["kind"])
+    assert creating >= {"ship", "fulfill", "reverse", "execute"}
+    assert paying >= {"receive", "reverse", "release", "expire", "set_on_hand", "apply_count"}

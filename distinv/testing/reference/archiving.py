@@ -13,7 +13,7 @@ from distinv.model import Receipt
 from distinv.testing.reference.declarations import Definition, Draw
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.rows import Row
-from distinv.testing.reference.state import OPEN_STATES, State
+from distinv.testing.reference.state import OPEN_STATES, Effects, State
 
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
@@ -23,10 +23,11 @@ def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
     _check_may_archive(state, seq, fingerprint)
     state.archived_to = seq
     state.archived_to_us = state.history[seq].time_us
+    last = state.history[seq]
     state.history = {kept: effects for kept, effects in state.history.items() if kept > seq}
     for table in (state.reservations, state.counts):
         for row in list(table.values()):
-            if _has_ended_by(row, seq):
+            if _has_ended_by(row, seq, last):
                 del table[row["id"]]
 
 
@@ -40,13 +41,15 @@ def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:
         raise Rejection("rejected")
 
 
-def _has_ended_by(row: Row, seq: int) -> bool:
-    """Return whether a reservation or stocktake ended with the command at `seq`, or earlier."""
+def _has_ended_by(row: Row, seq: int, last: Effects) -> bool:
+    """Return whether a reservation or stocktake ended with `last`, at `seq`, or earlier."""
     if row["state"] in OPEN_STATES:
         return False
     version: int = row["version"]
+    if last.has_operation("expire") and ("reservations", row) in last.subjects:
+        return True
     if row["state"] == "expired":
-        return version < seq  # An expiry has the seq of the command before it.
+        return version < seq  # Any other expiry at `seq` came after `last`.
     return version <= seq
 
 

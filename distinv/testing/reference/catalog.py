@@ -129,9 +129,9 @@ COMMANDS["set_reorder_point"] = COMMANDS["set_thresholds"]
 
 
 def _has_stock(state: State, **filters: str) -> bool:
-    """Return whether units are on hand or on backorder at any of the matching levels."""
+    """Return whether units are on hand, on backorder or short at any of the matching levels."""
     rows = matching(state.levels.values(), **filters)
-    return any(row["on_hand"] or row["waiting"] for row in rows)
+    return any(row["on_hand"] or row["waiting"] or row["shortfall"] for row in rows)
 
 
 def _retire_unit(state: State, sku: str) -> None:

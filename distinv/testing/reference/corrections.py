@@ -13,7 +13,9 @@ from distinv.testing.reference.counting import enter_in_ledger
 from distinv.testing.reference.quantities import LevelKey, Part, negated
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reversal_plan import Reversal
+from distinv.testing.reference.rows import matching
 from distinv.testing.reference.shelf import outcome, readable, settle
+from distinv.testing.reference.shortfalls import cover, cover_or_check
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import Correction, Event, Instant
 
@@ -36,13 +38,22 @@ def book_correction(state: State, reversal: Reversal) -> None:
             # Nobody knows whether the later `set_on_hand` has already made up for the mistake.
             raise Rejection("rejected")
     actual = {key: level_outcome.delta for key, level_outcome in outcomes.items()}
-    state.check_free(negated(actual))
+    cover(state, {key: -actual[key] for key in actual if _may_fall_short(state, reversal, key)})
+    cover_or_check(state, negated(actual))
     for key, level_outcome in outcomes.items():
         state.remember(key, *level_outcome.events)
         if has_counts or any(event.count for event in level_outcome.events):
             state.effects.counted.update(reversal.deltas)
     enter_in_ledger(state, reversal.deltas, actual)
     settle(state, outcomes)
+
+
+def _may_fall_short(state: State, reversal: Reversal, key: LevelKey) -> bool:
+    """Return whether a level is short, or the mistake has changed its shortfall."""
+    if state.shortfall(key):
+        return True
+    sku, location = key
+    return bool(matching(reversal.original.entries, kind="shortfall", sku=sku, location=location))
 
 
 def _events_of(state: State, seq: int, key: LevelKey) -> list[Event]:

@@ -16,7 +16,7 @@ from distinv.testing.reference.timeline import NOW, Event, Instant, Occurrence
 from distinv.wire.versions import Since
 
 _LATE_AFTER_US = 5 * 60 * 1_000_000
-"""A younger movement always changes `on_hand`, so that a slow clock cannot hide a sale."""
+"""A younger request always changes `on_hand`, so that a slow clock cannot hide a sale."""
 
 
 # --- when the current operation happened ------------------------------------------------------
@@ -33,7 +33,9 @@ def _stated_time(state: State) -> int | None:
 def movement_occurrence(state: State) -> Occurrence:
     """Return when the current operation's movements happened, which is `NOW` unless it is late."""
     occurred_us = _stated_time(state)
-    if occurred_us is None or state.time_us - occurred_us < _LATE_AFTER_US:
+    if occurred_us is None:
+        return NOW
+    if state.time_us - occurred_us < _LATE_AFTER_US and not state.has_happened:
         return NOW
     return Occurrence(time_us=occurred_us)
 

@@ -36,6 +36,8 @@ class Draw:
     skus: Sequence[str] = ("A", "A", "B", "B", "C")
     locations: Sequence[str] = (MAIN, MAIN, MAIN, MAIN, "back", "back", "hidden")
     ttls: Sequence[float] = (1, 3, 5, 60, 60, 60)
+    happened_share: float = 0.3
+    """The share of the commands with `happened=True`, among those that have this option."""
 
     def arguments(self, name: str, state: State) -> Row:
         """Draw arguments with which a command or query is likely to succeed in `state`."""
@@ -50,7 +52,20 @@ class Draw:
             options["occurred_at"] = self.time(state)
         if self.random.random() < 0.1:
             options["late"] = self.one("auto", "apply", "apply")
-        return options | COMMANDS[name].draw(self, state)
+        arguments = options | COMMANDS[name].draw(self, state)
+        if COMMANDS[name].may_have_happened and self.random.random() < self.happened_share:
+            return self._as_happened(arguments, state)
+        return arguments
+
+    def _as_happened(self, request: Row, state: State) -> Row:
+        """Turn a request into a report, often with a time at which a request could not be late."""
+        arguments = request | {"happened": True}
+        if "locations" in arguments:
+            arguments["locations"] = arguments["locations"][:1]
+        now = EPOCH + timedelta(microseconds=state.time_us)
+        if now > _DAYS[-1] and self.one(False, False, True):
+            arguments["occurred_at"] = now - timedelta(seconds=self.one(0, 0.1, 1, 2, 299))
+        return arguments
 
     def one(self, *choices: T) -> T:
         """Draw one of the choices."""
@@ -66,7 +81,7 @@ class Draw:
         return self.one(*self.ttls)
 
     def reference(self) -> str | None:
-        return self.one(None, "order", "invoice")
+        return self.one(None, "order", "distinv-till:front:7")
 
     def time(self, state: State) -> datetime:
         """Draw the time of an event, either long ago or close to the model's clock."""
@@ -147,6 +162,8 @@ class Definition:
     """Whether the command ships goods, which a customer can then return."""
     kind: str = ""
     """The kind that a watch reports, if it is not the name of `run`."""
+    may_have_happened: bool = False
+    """Whether the command takes the option `happened`."""
 
 
 COMMANDS: dict[str, Definition] = {}
@@ -163,7 +180,12 @@ def is_sale_kind(kind: str) -> bool:
 
 
 def command(
-    draw: Drawer, *, reason: str = "", after: str = "receive", is_sale: bool = False
+    draw: Drawer,
+    *,
+    reason: str = "",
+    after: str = "receive",
+    is_sale: bool = False,
+    may_have_happened: bool = False,
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a function as the model of a command.
 
@@ -171,7 +193,9 @@ def command(
     """
 
     def declare(run: Function) -> Function:
-        COMMANDS[run.__name__] = Definition(run, draw, reason, after, is_sale=is_sale)
+        COMMANDS[run.__name__] = Definition(
+            run, draw, reason, after, is_sale=is_sale, may_have_happened=may_have_happened
+        )
         return run
 
     return declare

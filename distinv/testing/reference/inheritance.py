@@ -78,11 +78,12 @@ def _of_already_counted(state: State, effects: Effects, entry: Row) -> str | Non
 
 
 def _at_level(effects: Effects, level: Row, *, already_counted: bool) -> list[int]:
-    """Return the indexes of a level's `already_counted` entries, or of its other entries."""
+    """Return the indexes of a level's `already_counted` entries, or of its movements."""
     return [
         index
         for index, entry in enumerate(effects.entries)
         if (entry["sku"], entry["location"]) == (level["sku"], level["location"])
+        if entry["kind"] != "shortfall"
         if (entry["kind"] == "already_counted") == already_counted
     ]
 

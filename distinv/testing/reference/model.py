@@ -19,10 +19,12 @@ from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.conversion import all_pages, build, plain
 from distinv.testing.reference.declarations import Definition, Operation
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
-from distinv.testing.reference.quantities import NO_LOCATION, sums
+from distinv.testing.reference.quantities import NO_LOCATION, quantities_of, sums
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reservations import SET_MEMO, end, ready_backorders
 from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.shortfalls import pay_off
+from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
@@ -36,8 +38,8 @@ OPENING: Sequence[Operation] = (
 )
 """Setup operations that create the default items and locations and add some stock."""
 
-OPTIONS = ("reason", "reference", "note", "occurred_at", "late")
-"""The keyword arguments that every command takes."""
+OPTIONS = ("reason", "reference", "note", "occurred_at", "late", "happened")
+"""The keyword arguments that commands share. Only some movements take `happened`."""
 _INTERNAL = {"archive": ARCHIVE, "set_memo": SET_MEMO}
 
 
@@ -124,8 +126,7 @@ class ReferenceModel:
 
     def _begin_command(self, operations: Sequence[Operation], actor: str) -> State:
         """Use up the next seq, and return a copy of the state that a rejection can discard."""
-        last_seq = max(self.state.seq, self.state.last_ids.get("seq", 0))
-        self.state.seq = last_seq + 1
+        self._use_next_seq()
         state = self.state.copy()
         state.actor = actor
         state.effects.time_us = state.time_us
@@ -133,6 +134,10 @@ class ReferenceModel:
         if first_name == "archive":  # No other command needs to know the keys.
             state.key_seqs = [use.seq for use in self._keys.values()]
         return state
+
+    def _use_next_seq(self) -> None:
+        last_seq = max(self.state.seq, self.state.last_ids.get("seq", 0))
+        self.state.seq = last_seq + 1
 
     def skip(self, **last_ids: int) -> None:
         """Advance the counters for seqs, reservation ids or stocktake ids.
@@ -205,15 +210,36 @@ class ReferenceModel:
         oldest_us = time_us - self.state.limits.keys_kept_us
         self._keys = {key: use for key, use in self._keys.items() if use.time_us > oldest_us}
         due = [row for row in self.state.held() if row["expires_at"] <= time_us]
-        for row in due[:expire_at_most]:
-            self.state = self.state.copy()
-            self.state.effects.operations.append(
-                {"kind": "expire", "reason": "", "reference": None}
-            )
-            end(self.state, row, "expired")
-            self._report_change()
-        if due:
+        self.expire(due[:expire_at_most])
+
+    def expire(self, reservations: Sequence[Row]) -> None:
+        """Expire held reservations. One that pays off a shortfall gets a seq, as a command does."""
+        are_signals_due = False
+        for row in reservations:
+            if any(self.state.shortfall(key) for key in quantities_of(row["lines"])):
+                if are_signals_due:
+                    self._report_signals()
+                self._use_next_seq()
+                self._end_as_expired(row)
+                self.state.history[self.state.seq] = self.state.effects
+                self._report_change()
+                self._report_signals()
+                are_signals_due = False
+            else:
+                self._end_as_expired(row)
+                self._report_change(follows_seq=True)
+                are_signals_due = True
+        if are_signals_due:
             self._report_signals()
+
+    def _end_as_expired(self, reservation: Row) -> None:
+        state = self.state.copy()
+        state.actor = ""
+        state.effects.time_us = state.time_us
+        state.effects.operations.append({"kind": "expire", "reason": "", "reference": None})
+        end(state, reservation, "expired")
+        pay_off(state)
+        self.state = state
 
     def _start_clock(self, time_us: int) -> None:
         """Start the model's clock when the first timestamp appears in the log.
@@ -229,12 +255,11 @@ class ReferenceModel:
 
     # --- watches ------------------------------------------------------------------------------
 
-    def _report_change(self) -> None:
+    def _report_change(self, *, follows_seq: bool = False) -> None:
         """Report the last command or expiry to watches, and keep its levels for past queries."""
         state = self.state
         rows = {key: state.levels[key] for key in state.effects.moved}
-        is_expiry = state.effects.has_operation("expire")
-        state.past.append(PastLevels(state.seq, is_expiry, state.time_us, state.protocol, rows))
+        state.past.append(PastLevels(state.seq, follows_seq, state.time_us, state.protocol, rows))
         self.changes.append(watches.change_of(state))
 
     def _report_signals(self) -> None:
@@ -301,6 +326,7 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)
         value = _definition(name).run(state, **own)
+        pay_off(state)
     return value
 
 
@@ -326,6 +352,10 @@ def _normalized(name: str, arguments: Row) -> Row:
     bound = signature(COMMANDS[name].run).bind(None, **own)
     bound.apply_defaults()
     payload: Row = bound.arguments | about | {"note": None, "occurred_at": None, "late": None}
+    has_happened = payload.pop("happened")
+    if has_happened and "locations" in payload:
+        source = only_source(payload["location"], payload["locations"])
+        payload |= {"location": source, "locations": None, "split": True, "keep": 0}
     if payload.get("lines") is None:
         return payload
     if name == "reverse" or payload.get("locations") is not None:

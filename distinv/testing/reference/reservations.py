@@ -33,6 +33,7 @@ from distinv.testing.reference.rejections import (
     find,
 )
 from distinv.testing.reference.rows import Row, matching
+from distinv.testing.reference.shortfalls import cover
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import State
 
@@ -197,7 +198,7 @@ def release(
     return end(state, row, "released")
 
 
-@command(_draw_part, reason="sold", after="reserve", is_sale=True)
+@command(_draw_part, reason="sold", after="reserve", is_sale=True, may_have_happened=True)
 def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
     """Ship some open units of a reservation, or all of them."""
     row = _open_reservation(state, reservation)
@@ -205,7 +206,10 @@ def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
         part = quantities_of(row["lines"])
     else:
         part = _named_units(row, lines, row["lines"])
-    _check_arrived(state, row, uncounted(state, part))
+    if state.has_happened and row["state"] == "waiting":
+        cover(state, uncounted(state, part))
+    else:
+        _check_arrived(state, row, uncounted(state, part))
     fields = _without(row, part, "fulfilled")
     if lines is None and not row["fulfilled"]:
         del fields["lines"]  # A reservation that ends as a whole keeps its lines.

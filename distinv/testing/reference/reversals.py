@@ -15,6 +15,7 @@ from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
 from distinv.testing.reference.rejections import find
 from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
 from distinv.testing.reference.rows import Row
+from distinv.testing.reference.shortfalls import cover_or_check
 from distinv.testing.reference.state import Effects, NominalUnits, Origin, State
 from distinv.testing.reference.undoing import give_back
 from distinv.wire.versions import Since
@@ -45,7 +46,7 @@ def draw_exchange(draw: Draw, state: State) -> list[Operation]:
     return [("reverse", returned), ("purchase", {"lines": draw.lines((1, 1, 2))})]
 
 
-@command(_draw_reversal, reason="correction")
+@command(_draw_reversal, reason="correction", may_have_happened=True)
 def reverse(
     state: State,
     seq: int,
@@ -65,7 +66,7 @@ def reverse(
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)
     if reversal.is_movement and not reverses_counts(reversal):  # A count cannot be returned.
-        state.check_free(uncounted(state, negated(reversal.deltas)))
+        cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
     else:
         book_correction(state, reversal)
@@ -110,7 +111,8 @@ def _withdraw_plain_reversal(state: State, sale_seq: int, lines: Lines | None) -
         return
     # The undo is an extra operation with the plain reversal's reason and reference.
     own_about = state.about
-    state.effects.operations[-1] = plain | {"note": None, "occurred_at": None, "late": None}
+    undated = plain | {"note": None, "occurred_at": None, "late": None}
+    state.effects.operations[-1] = undated | {"happened": state.has_happened}
     reverse(state, plain_seq, lines)
     state.effects.implied.append(state.about)
     state.effects.operations[-1] = own_about
@@ -128,6 +130,7 @@ def _absorbed_plain_reversal(effects: Effects, sale_seq: int) -> Row | None:
     operation, given_reason = movements[0]
     if given_reason or operation["reason"] != "correction":
         return None
-    if effects.entries[-1]["kind"] != "already_counted":
+    kinds = [entry["kind"] for entry in effects.entries if entry["kind"] != "shortfall"]
+    if kinds[-1] != "already_counted":
         return None
     return operation

@@ -38,7 +38,7 @@ class Outcome(NamedTuple):
 
     events: Sequence[Event]
     delta: int
-    """The change in `on_hand`."""
+    """The change in the net stock."""
     counts: AppliedCounts
     """The level's applied counts afterwards."""
     is_overwritten: bool = False
@@ -48,7 +48,7 @@ class Outcome(NamedTuple):
 class _Base(NamedTuple):
     """A past figure of a level, from which its present stock can be computed."""
 
-    on_hand: int
+    net: int
     counts: AppliedCounts
     """The counts on which the figure is based."""
     events: list[Event]
@@ -78,7 +78,7 @@ def on_shelf(state: State, key: LevelKey, new: Sequence[Event]) -> int | None:
         events += booking.events
     events += new
     count = _latest_valid_count(events)
-    on_hand = count.quantity if count else 0
+    net = count.quantity if count else 0
     for event in events:
         seen = _has_seen(state, key, count, event)
         if seen is _Seen.YES:
@@ -87,8 +87,8 @@ def on_shelf(state: State, key: LevelKey, new: Sequence[Event]) -> int | None:
             return None
         if event.is_overwrite or event.undoes_overwrite:
             return None  # A plain `set_on_hand` is neither a count nor a movement.
-        on_hand += event.delta
-    return on_hand
+        net += event.delta
+    return net
 
 
 def _latest_valid_count(events: Sequence[Event]) -> Count | None:
@@ -140,7 +140,7 @@ def _is_before(instant: Instant, count: Count, step: int) -> bool:
     was_entered_before = (instant.seq, instant.step) < (count.seq, step)
     if was_entered_before:
         return instant.time_us <= count.time_us
-    # A movement that was entered after the count precedes it only if it is old enough to be late.
+    # A movement that was entered after the count precedes it only if it can be late.
     return instant.is_late and instant.time_us < count.time_us
 
 
@@ -180,13 +180,13 @@ def readable(state: State, event: Event) -> Event:
 def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
     """Go back through a level's history to the newest figure that new events leave valid.
 
-    That figure is a past `on_hand`, or the quantity of the latest valid count. Reject the command
+    That figure is a past net stock, or the quantity of the latest valid count. Reject the command
     if the search needs history that is archived or in another unit.
     """
     sku, _ = key
     unread = list(state.bookings.get(key, ()))
     events = list(new)
-    on_hand = state.on_hand(key)
+    net = state.net(key)
     counts: AppliedCounts | None = state.applied_counts.get(key, ())  # None if unknown.
     has_passed_count = False
     while counts is None or not _is_still_valid(state, key, last_of(counts), events):
@@ -194,17 +194,17 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
         if latest is not None and _happened_after(state, latest, unread):
             return _Base(latest.quantity, _only(latest), events)
         if not unread:
-            return _Base(on_hand, (), events)  # The level has no valid count at all.
+            return _Base(net, (), events)  # The level has no valid count at all.
         booking = unread.pop()
         if booking.seq <= state.archived_to or not state.has_kept_unit(sku, booking.seq):
             raise Rejection("rejected")
         booked = [readable(state, event) for event in booking.events]
         events = booked + events
-        on_hand = booking.on_hand_before
+        net = booking.net_before
         if any(event.count for event in booked):
             counts = _counts_before(booking, counts, is_newest=not has_passed_count)
             has_passed_count = True
-    return _Base(on_hand, counts, events)
+    return _Base(net, counts, events)
 
 
 def _happened_after(state: State, count: Count, bookings: Sequence[Booking]) -> bool:
@@ -303,13 +303,13 @@ def outcome(state: State, key: LevelKey, new: Sequence[Event]) -> Outcome:
     """Return the effect that new events would have on a level, without changing anything."""
     base = _find_base(state, key, new)
     later = _events_after(state, key, last_of(base.counts), base.events)
-    on_hand = on_shelf(state, key, new)
-    if on_hand is None:
-        on_hand = base.on_hand + sum(event.delta for event in later)
+    net = on_shelf(state, key, new)
+    if net is None:
+        net = base.net + sum(event.delta for event in later)
     has_read_history = len(base.events) > len(new)
     overwrites_in_force = sum(event.overwrites for event in later)
     is_overwritten = has_read_history and overwrites_in_force > 0
-    return Outcome(new, on_hand - state.on_hand(key), base.counts, is_overwritten)
+    return Outcome(new, net - state.net(key), base.counts, is_overwritten)
 
 
 def compared(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> Row:
@@ -321,7 +321,7 @@ def compared(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> 
     count = Count.of(occurrence, state.seq, line["counted"])
     if count.seq == state.seq:
         if count.time_us == state.time_us:  # Nothing has happened since the count.
-            return count_line(sku, count.quantity, expected=state.on_hand(key))
+            return count_line(sku, count.quantity, expected=state.net(key))
         count = count._replace(seq=count.seq + 1)  # It follows its command's earlier operations.
     trial = outcome(state, key, [Event(0, (), overwrites=1, count=count)])
     if trial.is_overwritten or trial.counts != _only(count):
@@ -341,9 +341,9 @@ def applied(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> O
     events = [Event(delta, (instant,), overwrites=1, count=count)]
     if state.protocol >= Since.ONE_COUNT_RULE:
         # The store trusts the line's variance. The model prefers the rule, which tests that trust.
-        on_hand = on_shelf(state, key, events)
-        if on_hand is not None:
-            delta = on_hand - state.on_hand(key)
+        net = on_shelf(state, key, events)
+        if net is not None:
+            delta = net - state.net(key)
     # A line that only a plain `set_on_hand` has superseded is still the level's latest count.
     last = last_of(counts)
     if not line["superseded"] or last is None or count > last:

@@ -95,6 +95,14 @@ def draw_sourced_order(draw: Draw, state: State) -> Row:
     }
 
 
+def only_source(location: str, locations: Sequence[str] | None) -> str:
+    """Return the location of a shipment that has happened. No client sends one with a choice."""
+    if locations is None:
+        return location
+    (source,) = dict.fromkeys(locations)
+    return source
+
+
 def allocate(
     state: State,
     lines: Lines,
@@ -200,7 +208,7 @@ def _check_origin_certain(order: _Order, plan: _Plan) -> None:
 
 def _is_rival_origin(state: State, other: LevelKey, chosen: LevelKey) -> bool:
     """Return whether goods are as likely to have left from `other` as from the chosen level."""
-    if state.on_hand(other):
+    if state.on_hand(other) or state.shortfall(other):
         return True
     return _was_stocked(state, other) and not _was_stocked(state, chosen)
 
@@ -212,6 +220,6 @@ def _was_stocked(state: State, key: LevelKey) -> bool:
     for booking in state.bookings.get(key, ()):
         if booking.seq <= state.archived_to:
             return True  # The store cannot read this booking, and so cannot rule it out.
-        if booking.on_hand_before or any(event.delta for event in booking.events):
+        if booking.net_before or any(event.delta for event in booking.events):
             return True
     return False

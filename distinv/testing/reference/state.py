@@ -27,6 +27,8 @@ from distinv.testing.reference.timeline import AppliedCounts, Booking, Event, In
 
 OPEN_STATES = ("held", "committed", "waiting", "open")
 """The states of the reservations and stocktakes that have not ended."""
+DERIVED_KINDS = ("already_counted", "shortfall")
+"""The kinds of the ledger entries that only follow from other movements."""
 
 
 class Unit(NamedTuple):
@@ -88,7 +90,8 @@ class PastLevels(NamedTuple):
     """The levels that a command or an expiry changed, as they were afterwards."""
 
     seq: int
-    is_expiry: bool
+    follows_seq: bool
+    """Whether this is an expiry that shares the seq of the command before it."""
     time_us: int
     protocol: int
     rows: dict[LevelKey, Row]
@@ -103,7 +106,9 @@ class Effects:
     moved: Quantities = Factory(dict)
     """The change in `on_hand` of every level that was touched."""
     booked: Quantities = Factory(dict)
-    """Like `moved`, but without the `already_counted` entries that cancel late movements."""
+    """Like `moved`, but without the entries of the `DERIVED_KINDS`."""
+    unsettled: dict[LevelKey, None] = Factory(dict)
+    """The short levels that the current operation has touched, as an ordered set."""
     occurrences: dict[LevelKey, Occurrence] = Factory(dict)
     """When the last movement of each level happened."""
     implied: list[Row] = Factory(list)
@@ -176,7 +181,7 @@ class State:
     reorder_points: dict[str, int] = Factory(dict)
     signals: dict[str, Signals] = Factory(dict)
     history: dict[int, Effects] = Factory(dict)
-    """The effects of each accepted command, by seq.
+    """The effects of each accepted command, and of each expiry with a seq of its own, by seq.
 
     `copy` does not copy this dictionary. Sharing it is safe, because the model adds a command's
     effects only after the command has succeeded.
@@ -206,6 +211,11 @@ class State:
     def about(self) -> Row:
         """The kind and the options of the current operation."""
         return self.effects.operations[-1]
+
+    @property
+    def has_happened(self) -> bool:
+        """Whether the current operation reports a movement, instead of requesting one."""
+        return bool(self.about["happened"])
 
     @property
     def step(self) -> int:
@@ -278,6 +288,13 @@ class State:
     def on_hand(self, key: LevelKey) -> int:
         return int(self.level(key)["on_hand"])
 
+    def shortfall(self, key: LevelKey) -> int:
+        return int(self.level(key)["shortfall"])
+
+    def net(self, key: LevelKey) -> int:
+        """Return the signed stock, on which movements and counts act."""
+        return self.on_hand(key) - self.shortfall(key)
+
     def free(self, key: LevelKey) -> int:
         """Return the units that are neither held nor committed. Backorders may claim them."""
         row = self.level(key)
@@ -330,7 +347,7 @@ class State:
         else:
             earlier = bookings
             counts = self.applied_counts.get(key, ())
-            booking = Booking(self.time_us, self.seq, self.protocol, self.on_hand(key), counts)
+            booking = Booking(self.time_us, self.seq, self.protocol, self.net(key), counts)
         self.bookings[key] = (*earlier, booking._replace(events=booking.events + events))
 
     def move(self, deltas: Quantities, **overrides: Any) -> None:
@@ -339,7 +356,8 @@ class State:
         The entries have the kind and options of the current operation, except for `overrides`.
         """
         about = self.about | overrides
-        del about["late"]  # The ledger does not show this option.
+        for option in ("late", "happened"):  # The ledger does not show these.
+            about.pop(option, None)
         for (sku, location), delta in deltas.items():
             level = self.touch((sku, location), delta, about["kind"])
             entry = {
@@ -365,6 +383,7 @@ class State:
             reserved=units_by_state["held"],
             committed=units_by_state["committed"],
             waiting=units_by_state["waiting"],
+            shortfall=self.shortfall(key),
         )
         self._note_touch(key, delta, kind)
         return self.levels[key]
@@ -374,7 +393,9 @@ class State:
         sku, _ = key
         effects = self.effects
         effects.moved[key] = effects.moved.get(key, 0) + delta
-        if kind != "already_counted":
+        if self.shortfall(key):
+            effects.unsettled[key] = None
+        if kind not in DERIVED_KINDS:
             effects.booked[key] = effects.booked.get(key, 0) + delta
         effects.touched_by.add(len(effects.operations) - 1)
         effects.unit_changes.setdefault(sku, len(self.former_units.get(sku, ())))
@@ -387,6 +408,7 @@ def level_row(
     reserved: int = 0,
     committed: int = 0,
     waiting: int = 0,
+    shortfall: int = 0,
 ) -> Row:
     sku, location = key
     return {
@@ -396,6 +418,7 @@ def level_row(
         "reserved": reserved,
         "committed": committed,
         "waiting": waiting,
+        "shortfall": shortfall,
         "version": version,
         "available": max(0, on_hand - reserved - committed - waiting),
     }

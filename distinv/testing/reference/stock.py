@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from hashlib import sha256
@@ -28,7 +29,8 @@ from distinv.testing.reference.quantities import LevelKey, Lines, Quantities, ne
 from distinv.testing.reference.rejections import Rejection, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shelf import Outcome, applied, compared, settle
-from distinv.testing.reference.sourcing import allocate, draw_sourced_order
+from distinv.testing.reference.shortfalls import cover, missing_by_count
+from distinv.testing.reference.sourcing import allocate, draw_sourced_order, only_source
 from distinv.testing.reference.state import PastLevels, State, level_row
 from distinv.testing.reference.timeline import UNDATED, Occurrence
 from distinv.wire.versions import Since
@@ -43,10 +45,13 @@ def _all_available(state: State, location: str) -> list[Line]:
     return [Line(row["sku"], row["available"]) for row in rows if row["available"]]
 
 
-@command(lambda draw, state: draw.order(), reason="received", after="put_item")
+@command(
+    lambda draw, state: draw.order(), reason="received", after="put_item", may_have_happened=True
+)
 def receive(state: State, lines: Lines, location: str = MAIN) -> None:
     quantities = state.known_sums(lines, location)
-    if any(state.items[sku]["discontinued"] for sku, _ in quantities):
+    is_discontinued = any(state.items[sku]["discontinued"] for sku, _ in quantities)
+    if is_discontinued and not state.has_happened:
         raise Rejection("item_discontinued")
     book(state, quantities)
 
@@ -59,7 +64,7 @@ def _draw_shipment(draw: Draw, state: State) -> Row:
     return draw_sourced_order(draw, state)
 
 
-@command(_draw_shipment, reason="other", is_sale=True)
+@command(_draw_shipment, reason="other", is_sale=True, may_have_happened=True)
 def ship(
     state: State,
     lines: Lines,
@@ -68,7 +73,11 @@ def ship(
     split: bool = True,
     keep: int = 0,
 ) -> None:
-    taken = allocate(state, lines, location, locations, split, keep, movement_occurrence(state))
+    if state.has_happened:
+        taken = state.known_sums(lines, only_source(location, locations))
+        cover(state, uncounted(state, taken))
+    else:
+        taken = allocate(state, lines, location, locations, split, keep, movement_occurrence(state))
     book(state, negated(taken))
 
 
@@ -122,7 +131,7 @@ def set_on_hand(
     if if_on_hand is not None and if_on_hand != row["on_hand"]:
         raise Rejection("stale_version", current=row)
     key = sku, location
-    line = count_line(sku, quantity, expected=row["on_hand"])
+    line = count_line(sku, quantity, expected=state.net(key))
     occurrence = count_occurrence(state) if state.about["reason"] == "count" else UNDATED
     if occurrence.is_dated and state.protocol >= Since.ONE_COUNT_RULE:
         _set_by_count_rule(state, key, line, occurrence)
@@ -158,7 +167,9 @@ def _book_new_quantity(state: State, key: LevelKey, line: Row, occurrence: Occur
         note_count(state, key)
         note_applied(state, [key])
     outcome = applied(state, key, line, occurrence)
-    state.check_free({key: -outcome.delta})
+    if not line["superseded"]:
+        state.check_free({key: missing_by_count(state, key, line["counted"], outcome.delta)})
+        cover(state, {key: -outcome.delta})
     state.remember(key, *outcome.events)
     state.move({key: outcome.delta})
     return outcome
@@ -206,8 +217,8 @@ def _checked_time_us(state: State, time: datetime) -> int:
 
 def _is_done_by(past: PastLevels, seq: int) -> bool:
     """Return whether a change had been made when the command at `seq` ended."""
-    if past.is_expiry:
-        return past.seq < seq  # An expiry has the seq of the command before it.
+    if past.follows_seq:
+        return past.seq < seq
     return past.seq <= seq
 
 
@@ -332,9 +343,14 @@ def list_levels(
 
 def _is_listed(state: State, row: Row) -> bool:
     """Return whether listings show a level. An empty one goes with its item or location."""
-    if row["on_hand"] or row["waiting"]:
+    if row["on_hand"] or row["waiting"] or row["shortfall"]:
         return True
     return _is_in_catalog(state, row["sku"], row["location"])
+
+
+@query(lambda draw, state: draw.prefix() | {"location": draw.one(None, draw.location())})
+def shortfalls(state: State, prefix: str = "", location: str | None = None) -> list[Row]:
+    return [row for row in list_levels(state, prefix, location) if row["shortfall"]]
 
 
 def _draw_ledger(draw: Draw, state: State) -> Row:
@@ -368,9 +384,16 @@ def ledger(
 
 @query()
 def digest(state: State) -> Row:
-    """Return a fingerprint of each item's total stock on hand."""
-    on_hand: dict[str, int] = {}
+    """Return a fingerprint of each item's total stock on hand, and of any shortfall."""
+    on_hand: Counter[str] = Counter()
+    shortfall: Counter[str] = Counter()
     for (sku, _), row in state.levels.items():
-        on_hand[sku] = on_hand.get(sku, 0) + row["on_hand"]
-    rows = sorted([sku, quantity] for sku, quantity in on_hand.items() if quantity)
+        on_hand[sku] += row["on_hand"]
+        shortfall[sku] += row["shortfall"]
+    rows = []
+    for sku in sorted(on_hand):
+        if shortfall[sku]:
+            rows.append([sku, on_hand[sku], shortfall[sku]])
+        elif on_hand[sku]:
+            rows.append([sku, on_hand[sku]])
     return {"seq": state.seq, "value": sha256(json.dumps(rows).encode()).hexdigest()[:16]}

@@ -7,6 +7,7 @@ line is *superseded* once a newer figure for its level exists, and then changes 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
@@ -34,6 +35,7 @@ from distinv.testing.reference.rejections import Rejection, check_enough, check_
 from distinv.testing.reference.reservations import end
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shelf import Outcome, applied, compared, last_of, settle
+from distinv.testing.reference.shortfalls import cover, missing_by_count
 from distinv.testing.reference.state import Recording, State
 from distinv.testing.reference.stock import list_levels
 from distinv.wire.versions import Since
@@ -117,7 +119,7 @@ def _record_line(state: State, count: int, key: LevelKey, counted: int) -> Row:
     sku, _ = key
     occurrence = count_occurrence(state)
     state.recordings[count, sku] = Recording(state.unit(sku), occurrence, state.protocol)
-    line = count_line(sku, counted, expected=state.on_hand(key))
+    line = count_line(sku, counted, expected=state.net(key))
     if state.protocol >= Since.ONE_COUNT_RULE:
         return compared(state, key, line, occurrence)
     # Earlier protocols compared even a back-dated count with the present stock.
@@ -162,7 +164,12 @@ def apply_count(
     state.check_known(variances)
     for sku, _ in variances:
         _check_unit(state, count, sku)
-    _free_missing_units(state, negated(variances), on_shortage)
+    missing = {
+        key: missing_by_count(state, key, line["counted"], line["variance"])
+        for key, line in zip(variances, valid_lines, strict=True)
+    }
+    _free_missing_units(state, missing, on_shortage)
+    cover(state, negated(variances))
 
     booked_lines = list(valid_lines)
     if state.protocol >= Since.ONE_COUNT_RULE:
@@ -304,8 +311,20 @@ def list_counts(state: State) -> list[Row]:
 
 @query(lambda draw, state: _draw_count(draw, state) | draw.prefix())
 def list_uncounted(state: State, count: int, prefix: str = "") -> list[Row]:
-    """Return the levels at a stocktake's location that have stock but no line yet."""
+    """Return the levels at a stocktake's location that need a count but have no line yet."""
     stocktake = get_count(state, count)
     counted_skus = {line["sku"] for line in stocktake["lines"]}
     levels = list_levels(state, prefix, stocktake["location"])
-    return [level for level in levels if level["on_hand"] and level["sku"] not in counted_skus]
+    return [row for row in levels if _needs_count(state, row) and row["sku"] not in counted_skus]
+
+
+def _needs_count(state: State, level: Row) -> bool:
+    """Return whether a level has stock, or units that are sold but not in the books."""
+    if level["on_hand"] or level["shortfall"]:
+        return True
+    # A till of 0.7.0 claims such units with a backorder.
+    for backorder in matching(state.open_rows("reservations"), state="waiting"):
+        is_claim = re.fullmatch("distinv-till:[^:]+:.+", backorder["reference"] or "")
+        if is_claim and matching(backorder["lines"], sku=level["sku"], location=level["location"]):
+            return True
+    return False

@@ -125,6 +125,6 @@ class Booking(NamedTuple):
     time_us: int
     seq: int
     protocol: int
-    on_hand_before: int
+    net_before: int
     counts_before: AppliedCounts
     events: tuple[Event, ...] = ()

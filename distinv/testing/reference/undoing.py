@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from distinv.testing.reference import allowances
 from distinv.testing.reference.quantities import LevelKey, Part, Parts, Quantities
 from distinv.testing.reference.rejections import Rejection
-from distinv.testing.reference.state import Effects, State
+from distinv.testing.reference.state import DERIVED_KINDS, Effects, State
 
 
 def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
@@ -87,7 +87,7 @@ def _reversed_seqs(effects: Effects) -> list[int]:
 
 def _is_mixed_reversal(effects: Effects) -> bool:
     """Return whether a command has a reversal and another movement, as an exchange does."""
-    kinds = {entry["kind"] for entry in effects.entries} - {"already_counted"}
+    kinds = {entry["kind"] for entry in effects.entries} - set(DERIVED_KINDS)
     if "reverse" not in kinds:
         return False
     return len(kinds) > 1 or len(_reversed_seqs(effects)) > 1

@@ -6,7 +6,7 @@
   higher seq. A linearizable read sees every seq that was returned before the read began.
 - No acknowledged command is lost, and no command took effect twice.
 - Each client's commands took effect in submission order.
-- Every seq belongs to some command.
+- Every seq belongs to some command, or to an expiry that pays off a shortfall.
 
 The check takes O(n log n) time for n calls, or a few seconds for 100,000 calls.
 """
@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from inspect import signature
 from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from attrs import define, field, frozen
 
@@ -38,8 +38,15 @@ A history has no timestamps, so every `occurred_at` must lie well before its fir
 
 # These are the fields of the model's rows that a history records.
 _LEVEL = itemgetter("sku", "location", "on_hand", "version")
+_SHORTFALL = itemgetter("sku", "location", "shortfall")
 _SHORTAGE = itemgetter("sku", "location", "requested", "available")
 _ENTRY = itemgetter("sku", "location", "delta", "on_hand_after", "kind")
+
+
+class _PastLevel(NamedTuple):
+    version: int = 0
+    on_hand: int = 0
+    shortfall: int = 0
 
 
 @frozen
@@ -117,7 +124,9 @@ def _is_over_budget(call: Call) -> bool:
 
 @cache
 def _parameters(name: str) -> list[str]:
-    return [*signature(COMMANDS[name].run).parameters, "reason", "occurred_at", "late"][1:]
+    return [*signature(COMMANDS[name].run).parameters, "reason", "occurred_at", "late", "happened"][
+        1:
+    ]
 
 
 @define
@@ -127,8 +136,8 @@ class _Checker:
     model: ReferenceModel = field(factory=ReferenceModel)
     entries: dict[int, tuple[object, ...]] = field(factory=dict)
     """The ledger entries that the replay produced, by seq."""
-    past: dict[LevelKey, list[tuple[int, int]]] = field(factory=dict)
-    """For each stock level, all of its past values as (version, on_hand) pairs."""
+    past: dict[LevelKey, list[_PastLevel]] = field(factory=dict)
+    """For each stock level, all of its past values."""
     servers_compared: bool = False
 
     def can_replay(self) -> bool:
@@ -149,9 +158,13 @@ class _Checker:
     def replay(self) -> None:
         """Execute every command in seq order, and compare the result with the recorded response."""
         self.model.pass_time(_NOW_US)
-        for seq, placement in sorted(self.evidence.placed.items()):
-            call = placement.call
+        for seq in sorted([*self.evidence.placed, *self.evidence.expiries]):
             self.model.skip(seq=seq - 1)
+            placement = self.evidence.placed.get(seq)
+            if placement is None:
+                self._replay_expiry(seq)
+                continue
+            call = placement.call
             try:
                 if not placement.accepted and _is_over_budget(call):
                     self.entries[seq] = ()
@@ -163,10 +176,23 @@ class _Checker:
             self.model.changes.clear()  # A history has no watches.
             entries = [] if result.code else self.model.state.effects.entries
             self.entries[seq] = tuple(map(_ENTRY, entries))
-            for row in result.receipt.get("levels", ()):
-                past = self.past.setdefault((row["sku"], row["location"]), [(0, 0)])
-                past.append((seq, row["on_hand"]))
+            self._remember(result.receipt.get("levels", ()))
             self._compare(placement, result)
+
+    def _replay_expiry(self, seq: int) -> None:
+        """Expire the next cart, which must explain the ledger's entries at `seq`."""
+        self.model.expire(self.model.state.held()[:1])
+        state = self.model.state
+        found = self.evidence.ledger.rows[seq]
+        if state.seq == seq and found == list(map(_ENTRY, state.effects.entries)):
+            self._remember(state.levels[key] for key in state.effects.moved)
+        else:
+            self._report("ledger", f"no command or expiry explains {found} at seq {seq}")
+
+    def _remember(self, levels: Iterable[Row]) -> None:
+        for row in levels:
+            past = self.past.setdefault((row["sku"], row["location"]), [_PastLevel()])
+            past.append(_PastLevel(row["version"], row["on_hand"], row["shortfall"]))
 
     def _compare(self, placement: Placement, result: Result) -> None:
         call, answer = placement.call, placement.call.answer
@@ -179,6 +205,11 @@ class _Checker:
             levels = _sorted_rows(map(_LEVEL, result.receipt["levels"]))
             if _sorted_rows(answer.get("levels", ())) != levels:
                 self._report_missing(f"the stock levels {levels}", call)
+            short = _sorted_rows(
+                _SHORTFALL(row) for row in result.receipt["levels"] if row["shortfall"]
+            )
+            if _sorted_rows(answer.get("shortfalls", ())) != short:
+                self._report_missing(f"the shortfalls {short}", call)
             rows = _sorted_rows(map(_reservation, result.receipt["reservations"]))
             if "reservations" in answer and _sorted_rows(answer["reservations"]) != rows:
                 self._report_missing(f"the reservations {rows}", call)
@@ -212,7 +243,7 @@ class _Checker:
                     f"{entries}"
                 )
                 self._report("ledger", text, call)
-            elif found and ledger.references[seq] != call.reference:
+            elif seq in ledger.references and ledger.references[seq] != call.reference:
                 text = f"the ledger has the wrong reference {ledger.references[seq]!r} at seq {seq}"
                 self._report("ledger", text, call)
 
@@ -221,13 +252,16 @@ class _Checker:
         for call in self.evidence.calls:
             if call.operation != "levels" or call.outcome != "value" or call.seq is None:
                 continue
+            rows = call.answer.get("shortfalls", ())
+            shortfalls = {(sku, location): units for sku, location, units in rows}
             for sku, location, on_hand, version in call.answer["levels"]:
-                past = self.past.get((sku, location), [(0, 0)])
+                past = self.past.get((sku, location), [_PastLevel()])
                 true = past[bisect(past, call.seq, lo=1, key=itemgetter(0)) - 1]
-                if (version, on_hand) != true:
+                if _PastLevel(version, on_hand, shortfalls.get((sku, location), 0)) != true:
                     text = (
-                        f"the read at seq {call.seq} should have returned quantity {true[1]} and "
-                        f"version {true[0]} for {sku} at {location}"
+                        f"the read at seq {call.seq} should have returned quantity {true.on_hand} "
+                        f"and version {true.version} for {sku} at {location}, with a shortfall of "
+                        f"{true.shortfall}"
                     )
                     self._report("read", text, call)
                     break
@@ -294,8 +328,8 @@ class _Checker:
 
     def check_gaps(self) -> None:
         """Check that no more seqs are missing than commands have an unknown outcome."""
-        placed, last = self.evidence.placed, self.evidence.last_seq
-        holes = [seq for seq in range(1, last + 1) if seq not in placed]
+        known = {*self.evidence.placed, *self.evidence.expiries}
+        holes = [seq for seq in range(1, self.evidence.last_seq + 1) if seq not in known]
         unplaced = self.evidence.unplaced
         if len(holes) > len(unplaced):
             some = ", ".join(map(str, holes[:10]))

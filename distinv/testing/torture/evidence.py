@@ -66,6 +66,7 @@ class Ledger:
     rows: dict[int, list[tuple[Any, ...]]] = field(factory=dict)
     """The (sku, location, delta, on_hand_after, kind) rows of each seq, in order."""
     references: dict[int, str] = field(factory=dict)
+    """The reference of each seq with a movement. The entries of a shortfall have none."""
     is_complete: bool = False
     """Whether the ledger was read completely."""
 
@@ -86,6 +87,12 @@ class Evidence:
     """Calls whose commands definitely had no effect, keyed by the command's reference."""
     ledger: Ledger = field(factory=Ledger)
     problems: list[Problem] = field(factory=list)
+
+    @property
+    def expiries(self) -> list[int]:
+        """The seqs that only change a shortfall, and belong to no command."""
+        ledger = self.ledger
+        return sorted(ledger.rows.keys() - ledger.references.keys() - self.placed.keys())
 
     @property
     def last_seq(self) -> int:
@@ -166,6 +173,8 @@ class _Collector:
             ledger.references = {}
         for seq, sku, location, delta, on_hand, kind, reference in call.answer["entries"]:
             ledger.rows.setdefault(seq, []).append((sku, location, delta, on_hand, kind))
+            if kind == "shortfall" and not reference:
+                continue
             known = ledger.references.setdefault(seq, reference)
             if known != reference:
                 self._report(

@@ -96,6 +96,7 @@ class _Named(msgspec.Struct, kw_only=True):
     reference: str | None = None
     occurred_at: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
     key: str | None = None
+    happened: bool = False
 
 
 class _PutItem(_Named):
@@ -136,11 +137,6 @@ class _Order(_Lines):
 
 class _Reserve(_Order, kw_only=True):
     commit: bool
-    """Must be true, because a history does not tell when a reservation expires."""
-
-    def __post_init__(self) -> None:
-        if not self.commit:
-            raise ValueError("a reservation must have commit=true")
 
 
 class _OfReservation(_Named):
@@ -189,6 +185,14 @@ class _Part(msgspec.Struct):
 
 class _Execute(_Named):
     operations: list[_Part]
+
+    def __post_init__(self) -> None:
+        """Reject an ordinary cart. A history shows only the expiries that pay off a shortfall."""
+        if any(part.arguments.get("happened") for part in self.operations):
+            return
+        for part in self.operations:
+            if part.operation == "reserve" and not part.arguments.get("commit"):
+                raise ValueError("a reservation must have commit=true")
 
 
 class _Levels(msgspec.Struct):
@@ -280,6 +284,7 @@ def _check_arguments(call: Call) -> None:
 def _check_answer(call: Call) -> None:
     """Raise msgspec.ValidationError if the response does not match the operation's schema."""
     answer = call.answer
+    msgspec.convert(answer.get("shortfalls", ()), list[tuple[str, str, int]])
     if call.outcome == "value" and call.operation in _ROWS:
         name, form = _ROWS[call.operation]
         msgspec.convert(answer.get(name), form)

@@ -169,6 +169,9 @@ def work() -> list[Call[Any]]:
         calls.execute(
             [calls.backorder({"apple": 1}, location="attic", at_most=5), set_memo(None, b"memo")]
         ),
+        calls.put_location("stall"),
+        calls.purchase({"apple": 3}, location="stall", occurred_at=_LONG_AGO, happened=True),
+        calls.receive({"apple": 1}, location="stall", late="apply", happened=True),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
 

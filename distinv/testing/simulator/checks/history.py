@@ -304,7 +304,14 @@ class History:
                 )
 
     def on_read(
-        self, client: str, what: LevelKey | int, floor: HistoryPosition, seq: int, answer: object
+        self,
+        client: str,
+        what: LevelKey | int,
+        floor: HistoryPosition,
+        seq: int,
+        answer: object,
+        *,
+        sees_shortfalls: bool,
     ) -> None:
         """Check the result of reading a stock level or a reservation.
 
@@ -322,6 +329,8 @@ class History:
                 f"{client} read data at seq {seq}, but that seq has not been committed"
             )
         states = self.model.states_at(what, seq)
+        if not sees_shortfalls and not isinstance(what, int):
+            states = [(position, level._replace(shortfall=0)) for position, level in states]
         ends = [position for position, _ in states[1:]] + [(seq + 1, 0)]
         positions = [
             position

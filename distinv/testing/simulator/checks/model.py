@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from attrs import define
 
@@ -34,13 +34,22 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as a (seq, rows) pair.
 
-`seq` identifies the latest command. `rows` counts the history rows since that command, each of
-which holds either expiries or signals of ready backorders.
+`seq` identifies the latest command, or expiry at a short level. `rows` counts the history rows
+since then, each of which holds either expiries or signals of ready backorders.
 """
-
 
 SESSION_KEPT_US = 24 * 3_600 * 1_000_000
 """Idle time, measured in log time, after which a session expires."""
+
+
+class Figures(NamedTuple):
+    """The fields by which the read of a level is checked."""
+
+    on_hand: int = 0
+    reserved: int = 0
+    committed: int = 0
+    waiting: int = 0
+    shortfall: int = 0
 
 
 @define
@@ -170,22 +179,25 @@ class LogModel(ReferenceModel):
         # The limit counts reservation lines. A run sets it either to 1 or to a value that it never
         # reaches.
         self.pass_time(time_us, self.state.limits.reservations_expired)
-        if len(self.changes) > len(self.positions):
-            self.position = self.seq, self.position[1] + 1
-            self._note_changes()
+        self._note_changes()
 
     # --- state by history position ------------------------------------------------------------
 
     def _note_changes(self) -> None:
-        is_row_open = False
+        open_row_kind = ""
         for change in self.changes[len(self.positions) :]:
-            if change["kind"] == "backorder_ready" and not is_row_open:
-                # These signals have their own rows, which are limited like those of expiries.
+            kind = change["kind"]
+            if change["seq"] > self.seq:  # This expiry has paid off a shortfall.
+                self.position = change["seq"], 0
+                open_row_kind = ""
+            elif kind in ("expire", "backorder_ready") and kind != open_row_kind:
+                # Each of these kinds has its own rows, with the same limit.
                 self.position = self.seq, self.position[1] + 1
-                is_row_open = self.state.limits.reservations_expired > 1
+                if self.state.limits.reservations_expired > 1:
+                    open_row_kind = kind
             self.positions.append(self.position)
             for row in change["lines"]:
-                counts = row["on_hand"], row["reserved"], row["committed"], row["waiting"]
+                counts = Figures._make(row[name] for name in Figures._fields)
                 self._note_step((row["sku"], row["location"]), counts)
             for row in change["subjects"]:
                 if "expires_at" in row:
@@ -206,5 +218,5 @@ class LogModel(ReferenceModel):
         steps = self._steps.get(what, [])
         first = bisect(steps, (seq, 0), key=lambda step: step[0])
         last = bisect(steps, seq, key=lambda step: step[0][0])
-        nothing = (0, 0), None if isinstance(what, int) else (0, 0, 0, 0)
+        nothing = (0, 0), None if isinstance(what, int) else Figures()
         return [steps[first - 1] if first else nothing, *steps[first:last]]

@@ -32,7 +32,7 @@ from distinv.inventory.protocol.outcomes import State
 from distinv.testing.reference.model import build
 from distinv.testing.reference.operations import LevelKey
 from distinv.testing.simulator.checks.history import CommandCall, SafetyViolation
-from distinv.testing.simulator.checks.model import HistoryPosition
+from distinv.testing.simulator.checks.model import Figures, HistoryPosition
 from distinv.testing.simulator.checks.switches import SwitchCall, describe
 from distinv.testing.simulator.checks.watcher import SimWatch
 from distinv.testing.simulator.cluster.settings import ELECTIONS, LATER_SEEDS, MULTICASTS
@@ -83,6 +83,7 @@ class SimClient(Process):
         self.answered = 0
         """The submission number of the latest command that has received a response."""
         self._keys = 0
+        self._sees_shortfalls = True
         self._workload = Workload(
             self._random,
             world.history,
@@ -122,6 +123,8 @@ class SimClient(Process):
         self._incarnation += 1
         self.who = f"{self.name}/{self._incarnation}"
         random = Random(f"{self.who} {world.seed} {world.plan.stream}")
+        protocols = self._draw_protocols()
+        self._sees_shortfalls = max(protocols) >= Since.SHORTFALLS
         endpoint = Endpoint(
             self_id=world.random_id(),
             boot=world.random_id(),
@@ -130,7 +133,7 @@ class SimClient(Process):
             timing=world.timing,
             limits=world.config.limits,
             payload_bytes=world.plan.payload_bytes,
-            speaks=self._draw_protocols(),
+            speaks=protocols,
         )
         endpoint.is_reliable = lambda address: world.connects(self.address, address)
         context = Context(
@@ -571,7 +574,7 @@ class SimClient(Process):
     def _on_watch_response(self, watch: SimWatch, completion: Completion) -> None:
         if isinstance(completion.value, bytes):
             if not self._met_damage(completion.value):
-                watch.on_answer(completion.value)
+                watch.on_answer(completion.value, sees_shortfalls=self._sees_shortfalls)
         elif isinstance(completion.error, PermissionDenied) and self.denied:
             self._restart_with_new_credential()
             return
@@ -593,11 +596,15 @@ class SimClient(Process):
             case queries.Failure(code="unknown_item" | "unknown_location"):
                 return
             case queries.Levels(levels=(row,)):
-                state = row.on_hand, row.reserved, row.committed, row.waiting
+                state = Figures(
+                    row.on_hand, row.reserved, row.committed, row.waiting, row.shortfall
+                )
             case queries.Reservations(reservations=(reservation,)):
                 state = State(reservation.state).name.lower()
             case queries.Failure(code="unknown_reservation"):
                 pass
             case _:
                 raise SafetyViolation(f"{self.who}: unexpected response for {query.what}: {answer}")
-        self.world.history.on_read(self.who, query.what, floor, answer.seq, state)
+        self.world.history.on_read(
+            self.who, query.what, floor, answer.seq, state, sees_shortfalls=self._sees_shortfalls
+        )

@@ -103,6 +103,8 @@ class Workload:
         if draw.one(True, False, False):
             name = draw.one("receive", "adjust", *["set_on_hand", "reverse"] * 2)
             return [(name, draw.arguments(name, state) | {"occurred_at": draw.time(state)})]
+        if self._random.random() < 0.15:
+            return _one("purchase", lines=draw.lines(), occurred_at=draw.time(state), happened=True)
         if len(counts) < 2:
             return _one("open_count")
         count = draw.one(*counts)
@@ -112,6 +114,16 @@ class Workload:
         if "if_version" in arguments:  # Another client may still get in between.
             arguments["if_version"] = count["version"]
         return [(name, arguments)]
+
+    def _sell_from_cart(self) -> list[Operation]:
+        """Report the sale of a unit that a cart holds, so that its expiry pays off a shortfall."""
+        state = self._history.model.state
+        carts = state.held()
+        if not carts:
+            return self._reserve()
+        line = self._draw.one(*carts)["lines"][0]
+        sold = {line["sku"]: state.free((line["sku"], line["location"])) + 1}
+        return _one("purchase", lines=sold, location=line["location"], happened=True)
 
     def _drawn(self, draw: Draw, *names: str) -> list[Operation]:
         name = draw.one(*names)
@@ -223,5 +235,6 @@ _LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     *(Workload._order,) * 20,
     *(Workload._count,) * 16,
     *(Workload._any_several,) * 4,
+    *(Workload._sell_from_cart,) * 4,
 )
 """The additional generators of a workload that uses every command."""

@@ -32,6 +32,8 @@ class Orders:
         name, arguments = random.choice((self._order, self._order, self._count))(random)
         if name == "open_count":
             return name, arguments
+        if name in ("fulfill", "reverse") and random.random() < 0.3:
+            arguments["happened"] = True
         return "execute", {"operations": [{"operation": name, "arguments": arguments}]}
 
     def learn(self, call: Call) -> None:
@@ -40,6 +42,8 @@ class Orders:
             self._counts[call.answer["count"]] = None
         if call.operation != "execute" or call.seq is None:
             return
+        if any(state == "held" for _, state, *_ in call.answer.get("reservations", ())):
+            return  # The checker can follow a cart only if it is left to expire.
         part = call.arguments["operations"][-1]
         name, arguments, code = part["operation"], part["arguments"], call.answer.get("code")
         if name in ("ship", "fulfill") and call.answer.get("levels"):
@@ -78,6 +82,8 @@ class Orders:
     def _count(self, random: Random) -> tuple[str, Arguments]:
         dated = {"occurred_at": random.choice([None, *_DAYS])}
         sku, chance = random.choice(self.skus), random.random()
+        if chance < 0.1:
+            return "ship", {"lines": {sku: random.randint(1, 20)}, "happened": True} | dated
         if chance < 0.3:
             delta = {sku: random.choice((-2, -1, 1, 2))}
             return "adjust", {"lines": delta, "late": random.choice(("auto", "apply"))} | dated

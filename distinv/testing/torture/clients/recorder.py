@@ -114,7 +114,7 @@ class Recorder:
             given = dict(arguments)
             keys = [(sku, location) for sku, location in given.pop("keys")]
             levels = await named.client.levels(keys, timeout=timeout, **given)
-            return {"outcome": "value", "levels": _rows(levels)}, levels[0].as_of
+            return {"outcome": "value"} | _levels(levels), levels[0].as_of
 
         return await self._record(named.name, "levels", arguments, send)
 
@@ -204,7 +204,7 @@ def _done(value: Receipt | Item | Location | Count) -> tuple[Answer, int | None]
         return {"outcome": "accepted", "levels": [], "count": value.id}, value.version
     if not isinstance(value, Receipt):
         return {"outcome": "accepted", "levels": []}, value.version
-    answer: Answer = {"outcome": "accepted", "levels": _rows(value.levels)}
+    answer: Answer = {"outcome": "accepted"} | _levels(value.levels)
     if value.reservations:
         answer["reservations"] = [
             [row.id, row.state, _units(row.lines), _units(row.fulfilled)]
@@ -219,8 +219,11 @@ def _units(lines: tuple[Line, ...]) -> int:
     return sum(line.quantity for line in lines)
 
 
-def _rows(levels: tuple[Level, ...]) -> list[list[Any]]:
-    return [[row.sku, row.location, row.on_hand, row.version] for row in levels]
+def _levels(levels: tuple[Level, ...]) -> Answer:
+    answer = {"levels": [[row.sku, row.location, row.on_hand, row.version] for row in levels]}
+    if short := [[row.sku, row.location, row.shortfall] for row in levels if row.shortfall]:
+        answer["shortfalls"] = short
+    return answer
 
 
 def _failed(error: DistinvError) -> tuple[Answer, int | None]:

@@ -23,6 +23,9 @@ from distinv.testing.torture.history import Arguments, Call
 SKUS = tuple(f"sku-{number}" for number in range(1, 13))
 SCARCE = SKUS[:4]
 """SKUs whose demand exceeds their stock, so that many commands are rejected."""
+_OVERSOLD = SCARCE[2:]
+"""Scarce SKUs that also leave beyond the stock. The other scarce SKUs get only requests."""
+_CART_SKU = "sku-in-carts"
 LOCATIONS = ("main", "van", "attic")
 _BLOCKING_CLIENTS = {"worker": 1, "threaded-worker": 3}
 """Number of threads that share each blocking client."""
@@ -57,7 +60,7 @@ class Workload:
     async def open(self) -> None:
         """Create the catalog and receive the initial stock."""
         async with self._client("stockroom") as named:
-            for sku in SKUS:
+            for sku in (*SKUS, _CART_SKU):
                 await self._must(named, "put_item", {"sku": sku})
             for name in LOCATIONS[1:]:
                 await self._must(named, "put_location", {"name": name})
@@ -157,6 +160,7 @@ class Workload:
             await self._must(named, "receive", arguments)
             for key in self._unknown_keys():
                 await self.recorder.resolve(named, key, timeout=_AUDIT_S)
+            await self._wait_for_expiries(named)
             keys = [[sku, location] for sku in SKUS for location in LOCATIONS]
             await self.recorder.levels(named, {"keys": keys}, timeout=_AUDIT_S)
             after: Any = None
@@ -167,6 +171,17 @@ class Workload:
                 after = call.answer["next"]
                 if after is None:
                     return
+
+    async def _wait_for_expiries(self, named: NamedClient) -> None:
+        """Wait until no cart is left, because each expiry adds to the ledger."""
+        arguments = {"keys": [[_CART_SKU, LOCATIONS[0]]]}
+        with anyio.move_on_after(_AUDIT_S):
+            while True:
+                call = await self.recorder.levels(named, arguments, timeout=_AUDIT_S)
+                if call.outcome == "value" and "shortfalls" not in call.answer:
+                    return
+                await anyio.sleep(0.1)
+        raise WorkloadFailed(f"expiries have not paid off the shortfall of {_CART_SKU}")
 
     def _unknown_keys(self) -> list[str]:
         keys = {
@@ -256,6 +271,16 @@ class _Caller:
     def _draw(self) -> tuple[str, Arguments]:
         random = self._random
         chance = random.random()
+        if chance < 0.02:
+            return sale_from_cart()
+        if chance < 0.06:
+            lines = {random.choice(_OVERSOLD): random.randint(1, 5)}
+            operation = random.choice(("ship", "ship", "receive"))
+            return operation, {
+                "lines": lines,
+                "location": random.choice(LOCATIONS),
+                "happened": True,
+            }
         if chance < 0.5:
             return self._part("ship")
         if chance < 0.68:
@@ -294,6 +319,21 @@ class _Caller:
             "location": location,
             "if_on_hand": seen,
         }
+
+
+def sale_from_cart() -> tuple[str, Arguments]:
+    """Return a command that puts a new unit into a cart, and reports that a till has sold it.
+
+    Nothing else moves this SKU. Every expiry therefore pays off one unit, and shows in the ledger.
+    Until then, the next such command must be rejected, because its new unit is owed.
+    """
+    lines = {_CART_SKU: 1}
+    operations = [
+        {"operation": "receive", "arguments": {"lines": lines}},
+        {"operation": "reserve", "arguments": {"lines": lines, "commit": False, "ttl": 0.5}},
+        {"operation": "ship", "arguments": {"lines": lines, "happened": True}},
+    ]
+    return "execute", {"operations": operations}
 
 
 def _some_lines(random: Random) -> dict[str, int]:
