@@ -58,13 +58,13 @@ class Journal:
     def add(self, number: str, sale: Sale, stamp: Stamp) -> Entry | None:
         """Record a receipt durably. If its number is known, return the existing entry instead."""
         receipt = number, _json(sale), _json(stamp)
-        with self.file.connection(synced=True) as database:
+        with self.file.transaction(synced=True) as database:
             self.file.check_in_place()
             cursor = database.execute(
                 "INSERT OR IGNORE INTO receipts VALUES (NULL, ?, ?, ?, 'new', ?, ?, '{}', 0, 0)",
                 (*receipt, self.position.inventory, self.position.last.seq),
             )
-            return None if cursor.rowcount else self.find(number)
+        return None if cursor.rowcount else self.find(number)
 
     def find(self, number: str) -> Entry | None:
         return next(iter(self._select("number = ?", number)), None)
@@ -107,15 +107,17 @@ class Journal:
     def decide(self, number: str, change: Callable[[Entry], Progress]) -> None:
         """Record a person's decision durably."""
         self.has_decisions = True
-        with self.file.connection(synced=True) as database:
+        with self.file.connection():
             entry = self.find(number)
             if entry is None:
                 raise NotFound(f"This till's journal has no receipt with the number {number!r}.")
-            database.execute(
-                "UPDATE receipts SET state = 'due', progress = ?, revision = revision + 1 "
-                "WHERE id = ?",
-                (_json(change(entry)), entry.id),
-            )
+            progress = change(entry)
+            with self.file.transaction(synced=True) as database:
+                database.execute(
+                    "UPDATE receipts SET state = 'due', progress = ?, revision = revision + 1 "
+                    "WHERE id = ?",
+                    (_json(progress), entry.id),
+                )
 
     def prune(self, before_us: int) -> bool:
         """Delete some receipts that were closed before a time. Return whether more may be left."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 from threading import RLock
 from typing import NamedTuple
 
@@ -13,10 +14,17 @@ from distinv._util.descriptors import Descriptor
 from distinv._util.forks import process_key
 from distinv._util.paths import real_path
 from distinv.errors import ConfigError, StorageError, UpgradeNeeded
+from distinv.till.journal_recovery import (
+    FIRST_VERSION,
+    LOGGER,
+    IncompleteJournal,
+    advance_version,
+    has_tables,
+    recover,
+)
 
-FORMAT = 1
 _APPLICATION_ID = int.from_bytes(b"DTIL")
-_SCHEMA = (
+_FORMAT_1 = (
     "CREATE TABLE till(name TEXT, location TEXT, cluster TEXT, position TEXT, clock TEXT)",
     """CREATE TABLE receipts(
         id INTEGER PRIMARY KEY AUTOINCREMENT, number TEXT UNIQUE, sale TEXT, stamp TEXT, state TEXT,
@@ -28,8 +36,18 @@ _SCHEMA = (
         UNIQUE(inventory, mark)
     )""",
     f"PRAGMA application_id = {_APPLICATION_ID}",
-    f"PRAGMA user_version = {FORMAT}",
 )
+_FORMAT_2 = (
+    "CREATE TABLE version(previous BLOB, current BLOB)",
+    f"INSERT INTO version VALUES (NULL, x'{FIRST_VERSION.hex()}')",
+)
+_MIGRATIONS = (_FORMAT_1, _FORMAT_2)
+"""The statements that lead to each format from the one before. A new file runs them all."""
+FORMAT = len(_MIGRATIONS)
+
+_WRITER_WAIT_MS = 5_000
+_READER_WAIT_MS = 100
+"""The time that a sale waits for another program, such as a backup, to stop reading."""
 
 
 class Owner(NamedTuple):
@@ -57,15 +75,16 @@ class JournalFile:
         self.lock = RLock()
         self._process = process_key()
         self._is_closed = False
-        self._is_synced = True
+        self._needs_checkpoint = False
+        """Whether a synced commit is only in the `-wal` file."""
         with self._reporting_errors(), ExitStack() as resources:
             self._lock_file(resources)
+            self._recover(owner)
             self._database = sqlite3.connect(
                 self.path, isolation_level=None, check_same_thread=False
             )
             resources.callback(self._database.close)
             self._prepare(owner)
-            self._check_owner(owner)
             self._identity = os.stat(self.path)
             self._resources = resources.pop_all()
 
@@ -81,34 +100,54 @@ class JournalFile:
             ) from None
         lock.record_holder()
 
+    def _recover(self, owner: Owner) -> None:
+        def check_identity(database: sqlite3.Connection) -> None:
+            self._check_format(database)
+            self._check_owner(database, owner)
+
+        try:
+            recover(Path(self.path), check_identity)
+        except IncompleteJournal:
+            raise JournalError(
+                f"{self.path} is not a complete journal of a till. If it is a copy, also copy the "
+                "original's -wal file, which may hold its receipts. Otherwise, keep it, and use "
+                "an older copy or a new journal"
+            ) from None
+
     def _prepare(self, owner: Owner) -> None:
         database = self._database
-        is_empty = database.execute("SELECT count(*) FROM sqlite_master").fetchone() == (0,)
-        if not is_empty:
-            self._check_format()
-        database.execute("PRAGMA synchronous = FULL")
         database.execute("PRAGMA fullfsync = ON")
-        database.execute("PRAGMA journal_mode = WAL")
-        if is_empty:
-            with self.transaction(synced=True):
-                for statement in _SCHEMA:
+        # A reused log must not keep the versions of earlier transactions at its end.
+        database.execute("PRAGMA journal_size_limit = 0")
+        is_new = not has_tables(database)
+        with self.transaction(synced=True):
+            (stored_format,) = database.execute("PRAGMA user_version").fetchone()
+            for statements in _MIGRATIONS[stored_format:]:
+                for statement in statements:
                     database.execute(statement)
-                database.execute("INSERT INTO till VALUES (?, ?, ?, '{}', '{}')", owner)
+            database.execute(f"PRAGMA user_version = {FORMAT}")
+            if is_new:
+                database.execute(
+                    "INSERT INTO till(name, location, cluster, position, clock) "
+                    "VALUES (?, ?, ?, '{}', '{}')",
+                    owner,
+                )
+            database.execute("UPDATE till SET cluster = ? WHERE cluster = ''", (owner.cluster,))
+        # This comes last, so that a new file has its tables without a `-wal` file.
+        database.execute("PRAGMA journal_mode = WAL")
 
-    def _check_format(self) -> None:
-        if self._database.execute("PRAGMA application_id").fetchone() != (_APPLICATION_ID,):
+    def _check_format(self, database: sqlite3.Connection) -> None:
+        if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION_ID,):
             raise JournalError(f"{self.path} is not a till's journal; choose another file")
-        (version,) = self._database.execute("PRAGMA user_version").fetchone()
-        if version != FORMAT:
+        (version,) = database.execute("PRAGMA user_version").fetchone()
+        if not 1 <= version <= FORMAT:
             raise UpgradeNeeded(
                 f"the journal {self.path} has format version {version}, but this release reads "
                 f"version {FORMAT}; upgrade distinv"
             )
 
-    def _check_owner(self, owner: Owner) -> None:
-        stored = Owner(
-            *self._database.execute("SELECT name, location, cluster FROM till").fetchone()
-        )
+    def _check_owner(self, database: sqlite3.Connection, owner: Owner) -> None:
+        stored = Owner(*database.execute("SELECT name, location, cluster FROM till").fetchone())
         # A store can be restored into a cluster, and the other way round.
         is_other_cluster = owner.cluster and stored.cluster not in ("", owner.cluster)
         if (stored.name, stored.location) != (owner.name, owner.location) or is_other_cluster:
@@ -116,8 +155,6 @@ class JournalFile:
                 f"the journal {self.path} belongs to {stored}, not to {owner}; correct these "
                 "settings, or use a new journal"
             )
-        if owner.cluster and not stored.cluster:
-            self._database.execute("UPDATE till SET cluster = ?", (owner.cluster,))
 
     @property
     def is_open(self) -> bool:
@@ -146,26 +183,48 @@ class JournalFile:
             self._resources.close()
 
     @contextmanager
-    def connection(self, *, synced: bool | None = None) -> Iterator[sqlite3.Connection]:
-        """Lend the connection. A power cut can undo the last commits that are not `synced`."""
+    def connection(self) -> Iterator[sqlite3.Connection]:
+        """Lend the connection for reading. Do not call this within a `transaction`."""
         self.check_open()  # In a forked child, nobody may ever release the lock.
         with self.lock, self._reporting_errors():
             self.check_open()
             if self._database.in_transaction:  # Ctrl-C can interrupt even a rollback.
                 self._database.rollback()
-            if synced is False:
-                self._is_synced = False
-                self._database.execute("PRAGMA synchronous = NORMAL")
-            if synced and not self._is_synced:
-                self._database.execute("PRAGMA synchronous = FULL")
-                self._is_synced = True
+            if self._needs_checkpoint:
+                self._checkpoint(wait_ms=0)
             yield self._database
 
     @contextmanager
     def transaction(self, *, synced: bool) -> Iterator[sqlite3.Connection]:
-        with self.connection(synced=synced) as database, database:
-            database.execute("BEGIN IMMEDIATE")
-            yield database
+        """Lend the connection for writing.
+
+        A `synced` commit costs four syncs, and is then in the file itself. The others can be
+        missing after a power cut, and from a copy of the file.
+        """
+        with self.connection() as database:
+            database.execute(f"PRAGMA synchronous = {'FULL' if synced else 'NORMAL'}")
+            with database:
+                database.execute("BEGIN IMMEDIATE")
+                yield database
+                advance_version(database)
+            if synced and not self._needs_checkpoint:
+                self._needs_checkpoint = True
+                self._checkpoint(wait_ms=_READER_WAIT_MS)
+                if self._needs_checkpoint:
+                    LOGGER.warning(
+                        "another program is reading the journal %s, or its disk is full. Until "
+                        "that ends, new receipts are only in its -wal file",
+                        self.path,
+                    )
+
+    def _checkpoint(self, wait_ms: int) -> None:
+        """Try to move the log into the file. Its commits are durable even if this fails."""
+        database = self._database
+        database.execute(f"PRAGMA busy_timeout = {wait_ms}")
+        with suppress(sqlite3.OperationalError):
+            is_busy = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+            self._needs_checkpoint = bool(is_busy)
+        database.execute(f"PRAGMA busy_timeout = {_WRITER_WAIT_MS}")
 
     @contextmanager
     def _reporting_errors(self) -> Iterator[None]:

@@ -108,8 +108,8 @@ def test_journal_is_refused_for_another_till_or_shop(open_till, setting):
 def test_journal_of_a_later_release_is_refused(path, open_till):
     open_till().close()
     with closing(sqlite3.connect(path)) as database:
-        database.execute("PRAGMA user_version = 2")
-    with pytest.raises(StorageError, match="format version 2"):
+        database.execute("PRAGMA user_version = 99")
+    with pytest.raises(StorageError, match="format version 99"):
         open_till()
 
 
