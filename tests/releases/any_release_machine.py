@@ -21,7 +21,8 @@ def observe(entries: list[Entry]) -> list[object]:
     for entry in entries:
         machine.apply(entry)
         seen.append([entry.index, machine.state_digest()])
-    for table in TABLES:
+    has_opening = hasattr(machine, "horizon") and machine.horizon.has_opening
+    for table in (*TABLES, "opening") if has_opening else TABLES:
         seen += [[table, *row] for row in machine._database.execute(f"SELECT * FROM {table}")]
     return [*seen, machine.problems()]
 

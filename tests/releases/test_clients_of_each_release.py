@@ -15,20 +15,25 @@ import pytest
 from any_release_machine import observe
 from anyio.streams.buffered import BufferedByteReceiveStream
 from released import RELEASES, extract
+from support.checked_store import DAY_US
 from support.random_commands import OPENING, RandomCommands
 from support.sweeps import sweep
 
 import distinv
 from distinv import calls
 from distinv.api.backend import backend_of
+from distinv.api.calls import together
 from distinv.api.memos import list_with_memos, set_memo
 from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
 from distinv.model import EPOCH
 from distinv.testing import processes
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
+from distinv.wire.versions import Since
 
 pytestmark = pytest.mark.slow
 
@@ -57,6 +62,9 @@ NEW_OPERATIONS = [
     calls.purchase({"A": 2}, occurred_at=EPOCH),
     calls.purchase({"A": 1}, occurred_at=EPOCH, late="apply"),
     calls.put_item("A", barcodes=["036000291452"]),
+    calls.purchase({"A": 9, "B": 20}, happened=True),
+    calls.release(1),
+    calls.receive({"A": 20}),
 ]
 
 
@@ -92,7 +100,7 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
-    commands, seq = RandomCommands(seed=1, protocol=3), 0
+    commands, seq = RandomCommands(seed=1, protocol=8), 0
     async with ServerProcesses(1, program=quick_program) as servers, servers.client() as inventory:
         script = HERE / "any_release_watcher.py", servers.cluster, servers.servers[0].place.bind
         async with await anyio.open_process(
@@ -231,8 +239,10 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
     """Return a log of the operations that a protocol has, with their rejections."""
     machine, commands, entries = StateMachine(), RandomCommands(seed, protocol), []
 
-    def append(*batch: ClusterSettings | OpenCommand | SessionCommand) -> Applied:
-        time_us = (machine.time_us or 1_700_000_000_000_000) + 100_000_000
+    def append(
+        *batch: ClusterSettings | OpenCommand | SessionCommand, after_us: int = 100_000_000
+    ) -> Applied:
+        time_us = (machine.time_us or 1_700_000_000_000_000) + after_us
         payload = encode_batch(list(batch))
         entries.append(
             make_entry(machine.position, Ballot(1, 7), time_us, EntryKind.COMMANDS, payload)
@@ -245,6 +255,13 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
         applied = append(SessionCommand(session, number, max(0, number - 5), call.encode()))
         if isinstance(outcome := decode_outcome(applied.result), Accepted):
             commands.saw(outcome)
+    if protocol >= Since.INDEXES:
+        last = machine.last_record(20)
+        archive = together([Archive(last.seq, fingerprint(last), 0, step_lines=5_000)], None)
+        session = append(OpenCommand(2, "office"), after_us=30 * DAY_US).session
+        append(SessionCommand(session, 1, 0, archive.encode()))
+        append(OpenCommand(3, "office"))
+        assert machine.horizon.has_opening
     machine.close()
     return entries
 

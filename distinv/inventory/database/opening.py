@@ -7,14 +7,13 @@ shows up as a difference when the remaining history is replayed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, MutableMapping
+from collections.abc import Callable, Iterator, MutableMapping
 from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
-from distinv.inventory.protocol.outcomes import without_empty_memo
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -148,11 +147,11 @@ class OpeningRows(MutableMapping[K, V]):
     def __len__(self) -> int:
         return sum(1 for _ in self)
 
-    def write(self) -> None:
+    def write(self, encode: Callable[[V], bytes]) -> None:
         """Write the changes in the open transaction."""
         bodies: _Bodies = {}
         for key, value in self._used.items():
-            body = None if value is None else _encode(without_empty_memo(value))
+            body = None if value is None else encode(value)
             bodies[balance_key(self._kind, key)] = body
         self._stage.put(bodies)
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.contents import Database, StoreState, write_state
+from distinv.inventory.database.contents import SHORTFALLS, Database, StoreState, write_state
 from distinv.inventory.database.schema import check_schema
 from distinv.inventory.database.table import CHECKSUM_MASK, Row, Summary, Table
 from distinv.inventory.state.cells import DIGEST_MODULUS
@@ -96,7 +96,10 @@ def check_on_opening(database: Database) -> None:
         if sum_of_rows(database) != int.from_bytes(database.state.digest_sum):
             raise StoreDamaged("the store is damaged: the state digest does not match the rows")
         return
-    for name in ("items", "locations", "levels", "thresholds", "last_counts", "sessions"):
+    names = ["items", "locations", "levels", "thresholds", "last_counts", "sessions"]
+    if database.state.has_shortfalls:
+        names.append(SHORTFALLS)
+    for name in names:
         table: Table = getattr(database, name)
         try:
             (total,) = database.execute(

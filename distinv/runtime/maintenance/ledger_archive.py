@@ -51,7 +51,7 @@ from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.protocol.commands import Archive, Metadata
-from distinv.inventory.protocol.history import Record, fingerprint
+from distinv.inventory.protocol.history import Kind, Record, fingerprint
 from distinv.inventory.protocol.queries import LedgerQuery
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
@@ -210,7 +210,11 @@ def _last_before(path: Path, before: int | datetime) -> Record | None:
         else:
             check_not_a_date(before, state.seq, state.skipped_ranges)
             end = min(before, state.seq + 1)
-        return state.horizon.remaining(ledger.last_record(end - 1))
+        last = ledger.last_record(end - 1)
+        # An expiry at a short level has a seq too, but `Horizon.covers` expects a command's.
+        while last is not None and last.effects[0].kind == Kind.EXPIRE:
+            last = ledger.last_record(last.seq - 1)
+        return state.horizon.remaining(last)
 
     return read_with(path, find)
 

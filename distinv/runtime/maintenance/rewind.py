@@ -263,7 +263,8 @@ def _drop_after(database: Database, state: StoreState, expiry_number: int) -> in
     commands = 0
     first_ids: dict[str, int] = {}
     for record in tracked_records("reading the later commands", database, seq + 1):
-        commands += 1
+        if record.effects[0].kind != Kind.EXPIRE:  # An expiry at a short level has a seq too.
+            commands += 1
         for effect in record.effects:
             if effect.kind in _NUMBERED and isinstance(effect.subject, ReservationRow | CountRow):
                 first_ids.setdefault(_NUMBERED[effect.kind], effect.subject.id)
