@@ -126,7 +126,7 @@ def test_unknown_effect_does_not_get_the_default_reason_of_an_adjustment(
     [
         (NEW, ("other",), MOVED, None, None),
         (Kind.ADJUST, ("other",), MOVED, None, None, (NEW, "subject")),
-        (Kind.ADJUST, ("other",), MOVED, None, None, None, (), None, "field"),
+        (Kind.ADJUST, ("other",), MOVED, None, None, None, (), None, False, "field"),
         (Kind.ADJUST, ("other", "", "", None, "field"), MOVED, None, None),
         (Kind.ADJUST, ("other",), [[*decode(encode(MOVED[0])), *["field"] * 9]], None, None),
     ],

@@ -299,6 +299,18 @@ def test_rejection_includes_reason_and_current_leader(
     assert harness.submitted() == []
 
 
+@pytest.mark.parametrize(("protocol", "receiver"), [(7, TILL), (8, LEADER)])
+def test_follower_does_not_forward_a_command_that_needs_a_newer_client(
+    protocol: int, receiver: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Ledger, "check_older_client", lambda *_: "too old", raising=False)
+    harness = HandlerHarness(situation=FOLLOWING)
+    harness.machine.cluster_settings = ClusterSettings(8)
+    monkeypatch.setattr(harness.context.endpoint, "protocol_of", lambda _: protocol)
+    harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"undo", True))
+    assert [peer for peer, _ in harness.client_handler.take_messages()] == [receiver]
+
+
 def test_follower_forwards_commands_and_replies_after_applying() -> None:
     harness = HandlerHarness(situation=FOLLOWING)
     sent = Request(harness.session, 1, 1, 1, b"ship", True)

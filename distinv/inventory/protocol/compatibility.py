@@ -5,7 +5,7 @@ conversion is generic, so new operations need no code here. Stock changes are pr
 client still computes the correct stock.
 
 Clients that support protocol 3 do this translation themselves. For older clients, the server
-translates the data and removes any newer fields.
+translates the data and removes any newer fields. Shortfalls need more; see `without_shortfalls`.
 """
 
 from __future__ import annotations

@@ -244,6 +244,9 @@ class ClientReads:
                 # The job may have read a faulty store, or a new one that had yet to catch up.
                 self._fail(client, read.query, "no_leader")
             elif not self._denies(client, read.query, read.claims):
+                protocol = self._context.endpoint.protocol_of(client)
+                if protocol < Since.SHORTFALLS and isinstance(result, bytes):
+                    result = self._context.machine.deferred_result_for(protocol, result)
                 self._reply(client, read.query, result)
 
         on_progress = partial(self.report_progress, client, read.query.number)

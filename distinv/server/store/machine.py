@@ -176,6 +176,14 @@ class Machine(Protocol):
         """Add advice to a result, from the part of the current state that `claims` may see."""
         ...
 
+    def check_older_client(self, command: Any) -> str:
+        """Return the reason why a client before protocol 8 may not run a command, or ""."""
+        ...
+
+    def deferred_result_for(self, protocol: int, result: bytes) -> bytes:
+        """Re-encode a result of `slow_query_reader` for a client before protocol 8."""
+        ...
+
     def result_for_protocol_2(self, result: bytes) -> bytes:
         """Re-encode a result for a client of protocol 1 or 2."""
         ...

@@ -1,0 +1,247 @@
+"""Real servers and clients of the releases that do not know shortfalls."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+
+import anyio
+import pytest
+from any_release_shop import changes, read_report
+from anyio.streams.buffered import BufferedByteReceiveStream
+from released import RELEASES, extract
+from support.polling import eventually
+from support.random_commands import OPENING, RandomCommands
+
+import distinv
+from distinv import calls
+from distinv.api.backend import backend_of
+from distinv.testing.log_services import is_installed, log_service
+from distinv.testing.processes import ServerProcesses
+
+pytestmark = [pytest.mark.slow, pytest.mark.sampled, pytest.mark.anyio]
+
+SCRIPT = Path(__file__).with_name("any_release_shop.py")
+
+
+def since_protocol(first):
+    return pytest.mark.parametrize("protocol", [*range(7, first - 1, -1)])
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture
+def release(protocol, tmp_path_factory):
+    return extract(RELEASES[protocol], tmp_path_factory)
+
+
+@pytest.fixture
+async def servers(quick_program):
+    async with ServerProcesses(1, program=quick_program) as servers:
+        yield servers
+
+
+@pytest.fixture
+async def client(servers):
+    """A current client. A and B have 6 units at each location, and C has none."""
+    async with servers.client() as client:
+        await client.execute([OPENING])
+        yield client
+
+
+@pytest.fixture
+async def old(servers, release, tmp_path):
+    """Return a function that runs a function of `any_release_shop` with the old release."""
+    command = [sys.executable, SCRIPT, servers.cluster, str(servers.servers[0].place.bind)]
+    environment = {"PYTHONPATH": str(release)}
+    process = await anyio.open_process(command, env=environment, cwd=tmp_path, stderr=None)
+    output = BufferedByteReceiveStream(process.stdout)
+
+    async def old(*call):
+        await process.stdin.send(json.dumps(call).encode() + b"\n")
+        with anyio.fail_after(120):
+            return json.loads(await output.receive_until(b"\n", 1 << 20))
+
+    async with process:
+        yield old
+        process.kill()
+
+
+async def net(client, sku):
+    level = await client.level(sku)
+    return level.on_hand - level.shortfall
+
+
+async def send_random_commands(client, count):
+    commands = RandomCommands(seed=1, protocol=8)
+    seq = 1
+    for _ in range(count):
+        with suppress(distinv.Rejected, distinv.NotFound, distinv.InvalidRequest):
+            call = commands.draw(seq, time.time_ns() // 1_000)
+            outcome = await backend_of(client).send(call, None)
+            commands.saw(outcome)
+            seq = max(seq, outcome.seq)
+
+
+@since_protocol(3)
+async def test_old_watch_has_the_same_changes_and_tokens(client, old):
+    await client.set_thresholds("C", reorder_point=5)
+    sale = await client.ship({"C": 1}, happened=True, reference="R", idempotency_key="k")
+    await client.ship({"B": 1}, happened=True, occurred_at=sale.at)
+    await client.execute([calls.reserve({"A": 2}, ttl=1), calls.ship({"A": 9}, happened=True)])
+
+    async def has_expired():
+        return (await client.level("A")).shortfall == 3
+
+    await eventually(has_expired, every_s=0.1)
+    await client.receive({"C": 9})
+    last_seq = (await client.put_item("D")).version
+    expected = await changes(client, 0, last_seq)
+    assert {"ship", "expire", "receive", "back_in_stock"} <= {kind for _, kind, *_ in expected}
+    assert await old("changes", 0, last_seq) == expected
+    for seen, (token, *_) in enumerate(expected[:-1], 1):
+        assert await old("changes", token, last_seq) == expected[seen:]
+
+
+@since_protocol(7)
+async def test_old_client_gets_no_unknown_fields(client, old):
+    many = [f"SKU-{number}" for number in range(1_000)]  # A long page is built in the background.
+    for start in range(0, len(many), 100):
+        await client.execute(list(map(calls.put_item, many[start : start + 100])))
+    sale = await client.ship(dict.fromkeys(["A", *many], 7), happened=True)
+    await client.backorder({"A": 1})
+    last = await client.ship({"B": 1}, happened=True, occurred_at=sale.at)
+    assert await old("decodes_slowly", last.seq) is False
+
+
+@pytest.mark.parametrize("protocol", [3])
+async def test_undo_by_0_3_reports_the_units_that_paid_off_as_remaining(client, old):
+    await client.ship({"C": 3}, happened=True)
+    assert await old("undo", await old("import_row", "receive", "C", 10)) == [[-7], 1]
+    assert await net(client, "C") == 0
+
+
+@since_protocol(4)
+async def test_old_client_undoes_imports_at_short_levels(client, old):
+    await client.ship({"C": 3}, happened=True)
+    for kind, quantity, after in [
+        ("receive", 10, 7),
+        ("receive", 2, -1),
+        ("set", 4, 4),
+        ("set", 0, 0),
+    ]:
+        import_id = await old("import_row", kind, "C", quantity)
+        assert await net(client, "C") == after, import_id
+        assert await old("undo", import_id) == [[-after] if after > 0 else [], 0]
+        assert await net(client, "C") == -3
+        assert await old("undo", import_id) == [[], 0]
+
+    import_id = await old("import_row", "receive", "C", 1)
+    overwrite = await client.set_on_hand("C", 20, force=True)
+    assert "VersionMismatch" in await old("undo", import_id)
+    assert await net(client, "C") == 20
+    await client.reverse(overwrite)
+    await old("undo", import_id)
+    assert await net(client, "C") == -3
+
+
+@since_protocol(6)
+async def test_old_reports_show_an_open_shortfall_as_a_count_difference(client, old):
+    await client.ship({"A": 9, "B": 9, "C": 7}, happened=True)
+    await client.receive({"A": 10, "C": 2})
+    await client.set_on_hand("B", 5, force=True)
+    await client.set_on_hand("B", 4, force=True, reason="count")
+    for dated_by in ("booking", "event"):
+        assert await old("report", dated_by) == {
+            "A": {"received": 22, "sold": 9, "closing": 13},
+            "B": {"received": 12, "sold": 9, "adjusted": 8, "count_difference": -1, "closing": 10},
+            "C": {"received": 2, "sold": 7, "count_difference": 5},
+        }
+
+
+@since_protocol(7)
+async def test_old_reports_equal_new_ones_once_nothing_is_short(client, old, tmp_path):
+    await send_random_commands(client, 400)
+    for level in await client.list_levels():
+        await client.receive({level.sku: level.shortfall + 1}, location=level.location)
+    for dated_by in ("booking", "event"):
+        await client.export(tmp_path / "new.csv", what="report", dated_by=dated_by)
+        assert await old("report", dated_by) == read_report(tmp_path / "new.csv")
+
+
+@since_protocol(7)
+async def test_old_till_and_checkout_work_at_a_short_level(client, old):
+    assert await old("checkout", "reserve", 1, {"A": 2}) is None
+    await client.ship({"A": 7}, happened=True)
+    assert "InsufficientStock" in await old("checkout", "reserve", 2, {"A": 1})
+    for _ in range(2):
+        assert await old("checkout", "ship", 1, {"A": 2}) is None
+    assert await old("sell_at_till", "1", {"A": 2}) is None
+    await client.receive({"A": 10})
+    assert await old("sell_at_till", "2", {"A": 1}) is None
+    assert await net(client, "A") == await client.available("A", locations=["main"]) == 4
+
+
+@since_protocol(3)
+async def test_old_client_cannot_archive_shortfalls(client, old, tmp_path):
+    await client.ship({"C": 3}, happened=True)
+    assert "upgrade" in await old("archive", 3)
+    assert not (tmp_path / "archive").exists()
+    assert (await client.ledger()).archived_to == 0
+
+
+@since_protocol(7)
+@pytest.mark.parametrize("log", [None, "postgresql"])
+async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, log):
+    today = {}
+
+    class OldServers(ServerProcesses):
+        async def _launch(self):
+            for server in self.servers:
+                today[server.name] = server._env
+                server._env = server._env | {"PYTHONPATH": str(release)}
+            await super()._launch()
+
+    async def check_equal_stores():
+        assert len({status.state_digest for status in await servers.wait_converged()}) == 1
+
+    async def check_refusal(client):
+        with pytest.raises(distinv.VersionMismatch):
+            await client.ship({"C": 3}, happened=True, timeout=60)
+        with pytest.raises(distinv.StaleVersion):  # The stored rejection contains the level.
+            await client.set_on_hand("A", 1, if_on_hand=99)
+        await check_equal_stores()
+
+    async with AsyncExitStack() as stack:
+        url = None
+        if log is not None:
+            if not is_installed(log):
+                pytest.skip(f"{log} is not installed")
+            url = (await stack.enter_async_context(log_service(log, nodes=1))).url
+        servers = OldServers(3, program=("-P", "-m", "distinv"), log=url)
+        await stack.enter_async_context(servers)
+        client = await stack.enter_async_context(servers.client())
+        await client.execute([OPENING])
+        for upgraded in servers.servers:
+            for server in (servers.servers[0], servers.servers[-1]):
+                if log is None:
+                    await client.transfer_leadership(server.name, timeout=60)
+                await check_refusal(client)
+            await upgraded.stop()
+            upgraded._env = today[upgraded.name]
+            await upgraded.start()
+            await check_equal_stores()
+
+        async def is_accepted():
+            with suppress(distinv.VersionMismatch):  # The others must first hear of the upgrade.
+                return await client.ship({"C": 3}, happened=True, timeout=60)
+
+        await eventually(is_accepted, 90, every_s=0.2)
+        assert await net(client, "C") == -3
+        await check_equal_stores()
