@@ -78,12 +78,15 @@ class JournalFile:
         self._needs_checkpoint = False
         """Whether a synced commit is only in the `-wal` file."""
         with self._reporting_errors(), ExitStack() as resources:
+            is_lone_copy = not any(os.path.exists(self.path + end) for end in (".lock", "-wal"))
             self._lock_file(resources)
             self._recover(owner)
             self._database = sqlite3.connect(
                 self.path, isolation_level=None, check_same_thread=False
             )
             resources.callback(self._database.close)
+            if is_lone_copy:
+                self._warn_of_missing_log()
             self._prepare(owner)
             self._identity = os.stat(self.path)
             self._resources = resources.pop_all()
@@ -113,6 +116,15 @@ class JournalFile:
                 "original's -wal file, which may hold its receipts. Otherwise, keep it, and use "
                 "an older copy or a new journal"
             ) from None
+
+    def _warn_of_missing_log(self) -> None:
+        """Format 1 does not show whether its till was closed, or left receipts in a log."""
+        if self._database.execute("PRAGMA user_version").fetchone() == (1,):
+            LOGGER.warning(
+                "the journal %s was copied from a till of distinv 0.7.0. If the original has a "
+                "-wal file, this copy lacks the latest receipts, so copy both files",
+                self.path,
+            )
 
     def _prepare(self, owner: Owner) -> None:
         database = self._database
