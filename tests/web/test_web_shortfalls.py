@@ -45,6 +45,13 @@ async def test_adjust_and_execute_reject_happened(call):
     assert (await call("POST", "/execute", {"ops": ops, "happened": True})).status == 400
 
 
+async def test_receive_and_adjust_keep_their_released_schema_name(call):
+    paths = (await call("GET", "/openapi.json")).json["paths"]
+    for path in "/receive", "/adjust":
+        schema = paths[path]["post"]["requestBody"]["content"]["application/json"]["schema"]
+        assert schema["$ref"].endswith("/Movement")
+
+
 async def test_levels_route_lists_short_levels_in_pages(call):
     assert (await call("GET", "/levels?short=true")).json["items"] == []
     await call("POST", "/ship", {"lines": {"MUG": 7, "PLATE": 2}, "happened": True})
