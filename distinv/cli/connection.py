@@ -37,17 +37,27 @@ POLL_S = 0.05
 _NAMED_MAX = 5
 
 
-def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
-    """Connect to the cluster, run `work` with the client, and close the client."""
+def with_client(
+    options: argparse.Namespace,
+    work: Callable[[InventoryClient], Awaitable[T]],
+    *,
+    is_one_shot: bool = True,
+) -> T:
+    """Connect to the cluster, run `work` with the client, and close the client.
+
+    A one-shot command raises ConfigError if no server's name resolves. Others see an outage.
+    """
     if getattr(options, "partitions", None) is not None:
         # Commands that accept --partitions use only the methods that the ordinary client and the
         # partitioned client have in common.
-        return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
-    return run_on(options.backend, partial(_with_client, options, work))
+        return with_partitions(
+            options, lambda client: work(cast("InventoryClient", client)), is_one_shot=is_one_shot
+        )
+    return run_on(options.backend, partial(_with_client, options, work, is_one_shot))
 
 
 async def _with_client(
-    options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
+    options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]], is_one_shot: bool
 ) -> T:
     from distinv.api.backend import backend_of
 
@@ -59,6 +69,8 @@ async def _with_client(
 
     try:
         async with client:
+            if is_one_shot:
+                await _require_address(options, client)
             return await with_cluster_hint(options, warn_and_work)
     finally:
         if (driver := backend_of(client).driver) is not None:
@@ -66,7 +78,10 @@ async def _with_client(
 
 
 def with_partitions(
-    options: argparse.Namespace, work: Callable[[PartitionedClient], Awaitable[T]]
+    options: argparse.Namespace,
+    work: Callable[[PartitionedClient], Awaitable[T]],
+    *,
+    is_one_shot: bool = True,
 ) -> T:
     """Like `with_client`, but for an inventory that is partitioned across several clusters."""
     from distinv.partitions.client import PartitionedClient
@@ -82,10 +97,28 @@ def with_partitions(
 
     async def main() -> T:
         async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
+            if is_one_shot:
+                await _require_address(options, client.partitions[0])
             await warn_of_years(options, None)  # A seq has another time in each partition.
             return await work(client)
 
     return run_on(options.backend, main)
+
+
+async def _require_address(options: argparse.Namespace, client: InventoryClient) -> None:
+    """Raise ConfigError if none of the listed servers has an address, as after a typo."""
+    import anyio
+
+    from distinv.api.backend import backend_of
+    from distinv.discovery.static import SLOWEST_LOOKUP_S, no_address
+
+    listed = backend_of(client).listed
+    if listed is None or listed.targets() or options.discovery not in (None, "static"):
+        return
+    with anyio.move_on_after(options.timeout or SLOWEST_LOOKUP_S):
+        await listed.look_up(0, need_one=True)
+    if not listed.targets():
+        raise no_address(listed.unresolved())
 
 
 async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:

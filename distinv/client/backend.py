@@ -36,6 +36,7 @@ from distinv.client.driver import ClientDriver, yield_to_io
 from distinv.client.open_calls import Completion
 from distinv.config import SECOND, Timing
 from distinv.credentials import Claims
+from distinv.discovery.static import StaticDiscovery
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -99,6 +100,8 @@ class ClientBackend(Backend):
         self.timeout_us = timing.client_deadline_us if timeout is None else span_us(timeout)
         self.has_default_timeout = timeout is None
         self.attempts = Attempts(cluster_name, self.cluster_id)
+        self.listed: StaticDiscovery | None = None
+        """The open client's discovery, if that works with a list of hosts."""
         self.driver: ClientDriver | None = None
         self.endpoint: Endpoint | None = None
         self.is_closed = False

@@ -56,6 +56,7 @@ from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.environment import server_addresses
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
+from distinv.discovery.static import StaticDiscovery
 from distinv.errors import (
     ConfigError,
     InvalidRequest,
@@ -68,6 +69,7 @@ from distinv.methods.async_inventory import AsyncInventory
 from distinv.transport.addresses import choose_binding
 from distinv.transport.api import Address, TransportContext, TransportFactory, reliability_of
 from distinv.transport.hosting import open_transport
+from distinv.transport.resolve import CLIENT_PATIENCE_S
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
 from distinv.wire.key_file import (
@@ -268,6 +270,7 @@ class InventoryClient(AsyncInventory):
             has_key=self._key is not None,
             insecure=self._insecure,
             servers=self._servers,
+            patience_s=CLIENT_PATIENCE_S,
         )
         wanted = TransportContext(binding.network, server=False, cluster_name=self._cluster_name)
         transport = await open_transport(self._transport, wanted, stack)
@@ -287,6 +290,7 @@ class InventoryClient(AsyncInventory):
         stack.push_async_callback(close_shielded, discovery)
         if problem := await medium_problem(found, transport):
             raise ConfigError(problem)
+        listed = self._backend.listed = found if isinstance(found, StaticDiscovery) else None
         self_id = random_id()
 
         def new_session() -> ClientSession:
@@ -310,6 +314,7 @@ class InventoryClient(AsyncInventory):
                 random=self._random,
                 name=self._name,
                 targets=discovery.targets,
+                unresolved=tuple if listed is None else listed.unresolved,
                 nonces=randomness(None),
                 medium=getattr(transport, "medium", None),
                 # A discovery that has a medium broadcasts, so it names no server to connect to.
@@ -322,6 +327,8 @@ class InventoryClient(AsyncInventory):
         connections = Connections(self._fallback or self._transport, wanted, group)
         driver = ClientDriver(new_session, transport, group, self._cluster_name, connections)
         group.start_soon(discovery.listen, driver.on_discovery)
+        if listed is not None:
+            group.start_soon(listed.wait_for_address)
         return driver
 
     # --- Cluster administration ---------------------------------------------------------------

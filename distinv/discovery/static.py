@@ -7,6 +7,7 @@ resolved again during discovery, so a server that changes its address is still f
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Callable, Sequence
 
 import anyio
@@ -20,6 +21,7 @@ from distinv.errors import ConfigError
 from distinv.transport.addresses import split_address
 from distinv.transport.api import Address, Datagram
 from distinv.transport.resolve import (
+    CLIENT_PATIENCE_S,
     NameNotFound,
     check_zone,
     is_ip_address,
@@ -30,9 +32,15 @@ from distinv.transport.resolve import (
 LOGGER = logging.getLogger("distinv.discovery")
 
 _TIMEOUT_S = 1.0
-"""Timeout for resolving names at startup. A client waits longer if it has no address yet."""
+"""Timeout for resolving names when a server starts."""
 _MIN_LOOKUP_INTERVAL_S = 1.0
 """Minimum interval between lookups."""
+_RETRY_S = 1.0
+_RETRY_SLOW_S = 8.0
+"""The longest wait for a lookup that hangs, before a client without a target starts another."""
+SLOWEST_LOOKUP_S = 30.0
+"""The C library's default time for trying three name servers twice."""
+_NOT_A_NAME = re.compile(r"[0-9.]*|.*[\s/\\@:,;=?#*%$'\"<>(){}].*", re.DOTALL)
 
 
 class StaticDiscovery:
@@ -77,7 +85,58 @@ class StaticDiscovery:
             self._resolved_at is None
             or anyio.current_time() - self._resolved_at > _MIN_LOOKUP_INTERVAL_S
         ):
-            await self.look_up()
+            # Each name has its own task, so that one that hangs does not delay the others.
+            async with anyio.create_task_group() as lookups:
+                for server in self._names():
+                    lookups.start_soon(self._refresh_name, server)
+
+    async def _refresh_name(self, server: Address) -> None:
+        self._record(await resolve_all([server], SLOWEST_LOOKUP_S))
+
+    def _names(self) -> list[Address]:
+        if self._keep_names:
+            return []
+        return [server for server in self._found if not is_ip_address(server[0])]
+
+    def unresolved(self) -> list[str]:
+        """Return the host names that have no address yet."""
+        hosts = [host for (host, _), addresses in self._found.items() if not addresses]
+        return list(dict.fromkeys(hosts))
+
+    async def _look_up_at_start(self, *, is_server: bool) -> None:
+        if is_server:
+            await self.look_up(_TIMEOUT_S)
+        elif not self._keep_names:
+            results = await resolve_all(self._found, CLIENT_PATIENCE_S)
+            self._record(results, need_one=True)
+            if len(results) < len(self._found):
+                self._resolved_at = None  # The first refresh repeats the unfinished lookups.
+
+    async def wait_for_address(self) -> None:
+        """Look the names up until there is a target, more often than `refresh` is called."""
+
+        async def attempt(server: Address, failed: anyio.Event) -> None:
+            self._record(await resolve_all([server], SLOWEST_LOOKUP_S), need_one=True)
+            if self.targets():
+                lookups.cancel_scope.cancel()
+            failed.set()
+
+        async def keep_trying(server: Address) -> None:
+            patience_s = _RETRY_S
+            while True:
+                # A slow lookup continues beside the next, because either may succeed first.
+                failed = anyio.Event()
+                lookups.start_soon(attempt, server, failed)
+                with anyio.move_on_after(patience_s):
+                    await failed.wait()
+                patience_s = min(2 * patience_s, _RETRY_SLOW_S)
+                await anyio.sleep(_RETRY_S)
+
+        if self.targets():
+            return
+        async with anyio.create_task_group() as lookups:
+            for server in self._names():
+                lookups.start_soon(keep_trying, server)
 
     async def look_up(self, patience_s: float = float("inf"), *, need_one: bool = False) -> None:
         """Resolve the servers' names.
@@ -92,9 +151,14 @@ class StaticDiscovery:
         if self._keep_names:
             return
         results = await resolve_all(self._found, patience_s, need_one=need_one)
+        self._record(results, need_one=need_one)
+
+    def _record(
+        self, results: dict[Address, tuple[Address, ...] | NameNotFound], *, need_one: bool = False
+    ) -> None:
         self._resolved_at = anyio.current_time()
         if need_one and all(isinstance(result, NameNotFound) for result in results.values()):
-            return  # The caller raises an error that lists all the names.
+            return  # The errors of calls list all the names.
         for server, result in results.items():
             if isinstance(result, NameNotFound):
                 if server not in self._missing:
@@ -113,11 +177,10 @@ class StaticDiscovery:
 async def open_static(context: DiscoveryContext) -> StaticDiscovery:
     """Open a static discovery and resolve the servers' names. This is a `DiscoveryFactory`.
 
-    A client needs at least one name to resolve. A server starts even if none does.
+    No name needs to resolve yet, because a machine may start before its name service.
 
     Raises:
-        ConfigError: No servers were given, an address is invalid, or a client cannot resolve any
-            name.
+        ConfigError: No servers were given, or an address is invalid.
     """
     if context.argument:
         raise ConfigError("static discovery takes no argument: list the servers with --servers")
@@ -131,13 +194,18 @@ async def open_static(context: DiscoveryContext) -> StaticDiscovery:
         if port == 0:
             raise ConfigError(f"the server {host} needs a port other than 0")
     discovery = _discovery_for(context)
-    await discovery.look_up(_TIMEOUT_S, need_one=not context.server)
-    if not (discovery.targets() or context.server):
-        names = ", ".join(dict.fromkeys(host for host, _ in context.servers))
-        raise ConfigError(
-            f"cannot find an address of any server ({names}): check the names, or use IP addresses"
-        )
+    await discovery._look_up_at_start(is_server=context.server)
+    is_hopeless = all(_NOT_A_NAME.fullmatch(host) for host, _ in context.servers)
+    if is_hopeless and not (discovery.targets() or context.server):
+        raise no_address(discovery.unresolved())
     return discovery
+
+
+def no_address(hosts: Sequence[str]) -> ConfigError:
+    names = ", ".join(hosts)
+    return ConfigError(
+        f"cannot find an address of any server ({names}): check the names, or use IP addresses"
+    )
 
 
 async def open_dns(context: DiscoveryContext) -> StaticDiscovery:
@@ -160,7 +228,7 @@ async def open_dns(context: DiscoveryContext) -> StaticDiscovery:
         )
     servers = ((name, port or Network().port), *context.servers)
     discovery = _discovery_for(evolve(context, servers=servers, keep_names=False))
-    await discovery.look_up(_TIMEOUT_S)
+    await discovery._look_up_at_start(is_server=context.server)
     if context.loopback_only and not is_this_machine(discovery.targets()):
         raise ConfigError(
             f"{name} resolves to a non-loopback address: provide a cluster key (or --insecure)"

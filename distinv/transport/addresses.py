@@ -156,6 +156,7 @@ async def choose_binding(
     insecure: bool,
     servers: Sequence[Address],
     advertise: str | None = None,
+    patience_s: float = _TIMEOUT_S,
 ) -> Binding:
     """Choose the address to bind. Without a key or `insecure`, only loopback is allowed.
 
@@ -181,7 +182,7 @@ async def choose_binding(
             "--insecure (insecure=True) to let anyone change the stock"
         )
     if is_loopback(host):
-        await _check_reachable(servers, host)
+        await _check_reachable(servers, host, patience_s)
     advertised = None
     if advertise is not None:
         advertised = await _advertised(advertise, host, allow_remote=allow_remote)
@@ -238,12 +239,12 @@ async def _advertised(text: str, bound: str, *, allow_remote: bool) -> Address:
     return host, port
 
 
-async def _check_reachable(servers: Sequence[Address], host: str) -> None:
+async def _check_reachable(servers: Sequence[Address], host: str, patience_s: float) -> None:
     """Raise ConfigError if a server cannot be reached from the loopback address `host`.
 
     Unresolved names are ignored here, since discovery reports and retries them.
     """
-    for server, found in (await resolve_all(servers, _TIMEOUT_S)).items():
+    for server, found in (await resolve_all(servers, patience_s)).items():
         if not isinstance(found, NameNotFound) and not is_this_machine(found):
             raise ConfigError(
                 f"the server {format_address(server)} is on another machine and cannot be reached "

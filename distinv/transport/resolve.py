@@ -16,6 +16,9 @@ from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, ipv6_interfaces
 from distinv.transport.sockets import canonical_host, family_of, from_sockaddr
 
+CLIENT_PATIENCE_S = 0.15
+"""The time that opening a client waits for a lookup. Slower ones are repeated in the background."""
+
 
 class NameNotFound(ConfigError):
     """A host name has no address at the moment, but may get one later."""

@@ -136,13 +136,13 @@ async def test_slow_lookup_does_not_block_startup(names: DnsRecords) -> None:
     assert discovery.targets() == (("10.0.0.1", 4747),)
 
 
-async def test_client_error_lists_all_unresolved_names(
+async def test_client_opens_and_lists_all_unresolved_names(
     names: DnsRecords, caplog: pytest.LogCaptureFixture
 ) -> None:
     servers = (("s1", 4747), ("s2", 4747), ("s2", 4748))
-    with pytest.raises(ConfigError, match=r"of any server \(s1, s2\): check the names"):
-        await open_static(context(*servers, server=False))
-    assert not caplog.messages, "the error must not also be logged"
+    discovery = await open_static(context(*servers, server=False))
+    assert discovery.unresolved() == ["s1", "s2"]
+    assert not caplog.messages, "the errors of calls name the hosts"
 
 
 async def test_server_starts_even_if_no_name_resolves(names: DnsRecords) -> None:

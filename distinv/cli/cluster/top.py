@@ -65,7 +65,9 @@ def run(options: argparse.Namespace) -> int:
     if not options.json:
         require_extra("cli", "rich")
     is_live = sys.stdout.isatty() and not options.json
-    with_client(options, partial(_show_live if is_live else _show_once, options))
+    with_client(
+        options, partial(_show_live if is_live else _show_once, options), is_one_shot=not is_live
+    )
     return DONE
 
 

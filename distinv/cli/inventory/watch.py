@@ -79,7 +79,7 @@ def _token_or_seq(text: str) -> str | int:
 
 
 def _watch(options: argparse.Namespace) -> int:
-    with_client(options, partial(_follow, options))
+    with_client(options, partial(_follow, options), is_one_shot=bool(options.limit))
     return DONE
 
 

@@ -110,7 +110,9 @@ def run(options: argparse.Namespace) -> int:
         if options.traces:
             options.tracer = stack.enter_context(exported_traces("distinv-web"))
         stack.callback(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
-        with_client(options, lambda client: _serve(client, listening, options, access))
+        with_client(
+            options, lambda client: _serve(client, listening, options, access), is_one_shot=False
+        )
     return DONE
 
 

@@ -58,6 +58,7 @@ class Dialer:
         self.due_at: int | None = None
         """Time at which to call `on_deadline`."""
         self._medium = context.medium
+        self._unresolved = context.unresolved
         self._falls_back = context.falls_back
         self._endpoint = context.endpoint
         self._timing = context.timing
@@ -129,6 +130,13 @@ class Dialer:
             return False
 
     def describe_attempts(self) -> str:
+        """Return sentences that say where the client has looked for servers, or an empty string."""
+        text = self._describe_addresses()
+        if names := ", ".join(map(repr, self._unresolved())):
+            text += f" Cannot find an address of {names}: check the name and the name service."
+        return text
+
+    def _describe_addresses(self) -> str:
         """Return a sentence that lists the named addresses and the media, or an empty string."""
         if not (self.is_active and self._named):
             return ""
