@@ -121,6 +121,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         stalled_us=engine.control.commits.stalled_us,
         disk=engine.control.disk,
         limit_use=engine.machine.limit_use(),
+        short_levels=engine.machine.count_short_levels(),
         store_problem=engine.maintenance.problem,
         withdrawn=node.withdrawn,
         repairs=engine.maintenance.repairs,

@@ -113,6 +113,8 @@ class Tick:
     """Whether the server has not caught up since it started, or has seconds of work to apply."""
     namesakes: tuple[ServerInfo, ...] = ()
     """Servers of other clusters of this name that have a leader and data."""
+    short_levels: int = 0
+    """Number of levels that have a shortfall."""
 
 
 @frozen

@@ -259,6 +259,7 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ("store_damaged", "1 if the store is damaged or disputed.", bool(tick.store_problem)),
         ("store_repairs", "Damaged stores replaced since the server started.", tick.repairs),
         ("namesake", "1 if another cluster of this name is serving.", bool(tick.namesakes)),
+        ("short_levels", "Levels that have a shortfall.", tick.short_levels),
         ("clients", "Connected clients.", tick.clients),
     ):
         yield GaugeMetricFamily(f"distinv_{name}", description, value)

@@ -48,7 +48,7 @@ def describe(kind: object, found: dict) -> object:
     """Return a type as JSON data. A struct is added to `found`, and referred to as "@name"."""
     if isinstance(kind, tuple):
         return [describe(each, found) for each in kind]
-    if isinstance(kind, inspect.StructType | inspect.NamedTupleType):
+    if isinstance(kind, inspect.StructType | inspect.NamedTupleType | inspect.DataclassType):
         name = f"@{kind.cls.__module__.rpartition('.')[2]}.{kind.cls.__name__}"
         assert getattr(kind, "array_like", True), f"{name} must be encoded as an array"
         found[name] = [

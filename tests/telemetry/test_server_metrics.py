@@ -129,6 +129,19 @@ async def test_metrics_count_commands_syncs_and_elections():
     assert value("distinv_has_leader") is None
 
 
+async def test_gauge_counts_the_short_levels(monkeypatch):
+    monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
+    metrics = ServerMetrics()
+    value = metrics.registry.get_sample_value
+    async with MemoryCluster(1, plugins=[metrics]) as shop, shop.client() as client:
+        await client.put_item("MUG")
+        with anyio.fail_after(30):
+            await client.ship({"MUG": 3}, happened=True)
+            await eventually(lambda: value("distinv_short_levels") == 1)
+            await client.receive({"MUG": 3})
+            await eventually(lambda: value("distinv_short_levels") == 0)
+
+
 async def test_monitored_server_tests_commits_while_idle(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
     recorder = Recorder()

@@ -125,6 +125,10 @@ class Machine(Protocol):
         """The limits that `LimitChange` commands have set."""
         ...
 
+    def count_short_levels(self) -> int:
+        """Return the value of `Tick.short_levels`. This must be fast, and must not fail."""
+        ...
+
     def limit_use(self) -> tuple[LimitUse, ...]:
         """Return the use of each limit that can fill up. This must be fast, and must not fail."""
         ...
