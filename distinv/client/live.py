@@ -19,13 +19,14 @@ import anyio
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
-from distinv._util.eventloop import close_stack
+from distinv._util.eventloop import Detached, close_stack
 from distinv._util.wrong_with import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of, check_inventory
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
+from distinv.client.backend import wrong_event_loop
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
@@ -177,6 +178,8 @@ class LiveStock(LiveReads):
             await stock.wait()
             print(stock.available("MUG"))  # Does not contact a server.
 
+    Where `async with` is impractical, as in a pytest-asyncio fixture, use `open` and `aclose`.
+
     Entering the context does not wait for the servers, and reads raise `Unavailable` until the
     stock has been loaded. During an outage, reads return the last known stock.
 
@@ -206,6 +209,8 @@ class LiveStock(LiveReads):
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
         self._stack = AsyncExitStack()
+        self._is_open = False
+        self._detached: Detached | None = None
         self._ended = False
         self._needs_claims = False
         self._progress = 0
@@ -225,10 +230,48 @@ class LiveStock(LiveReads):
         group = await self._stack.enter_async_context(anyio.create_task_group())
         self._stack.callback(group.cancel_scope.cancel)
         group.start_soon(self._follow)
+        self._is_open = True
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._is_open = False
+        self._detached = None
         await close_stack(self._stack, error)
+
+    async def open(self) -> Self:
+        """Start copying without `async with`, and return this object.
+
+        The copy is updated until a task in this event loop awaits `aclose`, or the loop ends.
+
+        Raises:
+            ConfigError: The client is not open, or this object is already open.
+        """
+        if self._is_open or self._detached is not None:
+            raise ConfigError("this LiveStock is already open")
+        self._detached = Detached(self)
+        try:
+            await self._detached.open()
+        except BaseException:
+            self._detached = None
+            raise
+        return self
+
+    async def aclose(self) -> None:
+        """Stop updating a copy that was opened with `open`. Closing it again has no effect.
+
+        Raises:
+            ConfigError: It was opened by `async with`, which closes it automatically.
+        """
+        if not self._is_open:
+            return
+        if self._detached is None:
+            raise ConfigError(
+                "aclose() can only close a LiveStock that was opened with open(); exit the `async "
+                "with` block instead"
+            )
+        if not self._backend.is_in_own_loop():
+            raise wrong_event_loop()
+        await self._detached.aclose()
 
     @property
     def copy(self) -> StockCopy:
