@@ -314,7 +314,7 @@ class InventoryClient(AsyncInventory):
                 random=self._random,
                 name=self._name,
                 targets=discovery.targets,
-                unresolved=tuple if listed is None else listed.unresolved,
+                discovery_problem=getattr(found, "explain_missing_targets", str),
                 nonces=randomness(None),
                 medium=getattr(transport, "medium", None),
                 # A discovery that has a medium broadcasts, so it names no server to connect to.

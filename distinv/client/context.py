@@ -26,8 +26,8 @@ class Context:
     random: Random
     targets: Callable[[], Sequence[Address]]
     """Returns the addresses at which to look for servers."""
-    unresolved: Callable[[], Sequence[str]] = tuple
-    """Returns the servers' host names that have no address yet."""
+    discovery_problem: Callable[[], str] = str
+    """Returns a sentence that says why targets are missing, or an empty string."""
     nonces: Random | None = None
     """Generates the nonce that identifies a new session, and defaults to `random`.
 

@@ -103,6 +103,13 @@ class StaticDiscovery:
         hosts = [host for (host, _), addresses in self._found.items() if not addresses]
         return list(dict.fromkeys(hosts))
 
+    def explain_missing_targets(self) -> str:
+        """Return a sentence for a client's `NoServer`, or an empty string."""
+        names = ", ".join(map(repr, self.unresolved()))
+        if not names:
+            return ""
+        return f"Cannot find an address of {names}: check the name and the name service."
+
     async def _look_up_at_start(self, *, is_server: bool) -> None:
         if is_server:
             await self.look_up(_TIMEOUT_S)

@@ -37,6 +37,11 @@ class LogDiscovery:
         self._log = log
         self._context = context
         self._found: Sequence[Address] = ()
+        self._problem = ""
+
+    def explain_missing_targets(self) -> str:
+        """Return a sentence for a client's `NoServer`, or an empty string."""
+        return self._problem
 
     def targets(self) -> Sequence[Address]:
         return self._found
@@ -50,9 +55,11 @@ class LogDiscovery:
                 records = await read_range(log, max(1, last - _RECORDS), last) if last else ()
         except (LogUnavailable, TimeoutError) as problem:
             LOGGER.warning("cannot look for servers in %s: %s", self._log.label, problem)
+            self._problem = f"Cannot read {self._log.label}: {str(problem) or 'no answer'}."
             return
         finally:
             await close_shielded(log)
+        self._problem = ""
         if not records:
             LOGGER.warning("%s is empty or does not exist: check the URL", self._log.label)
         envelopes = filter(None, [decode_envelope_untrusted(each.payload) for each in records])

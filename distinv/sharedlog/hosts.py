@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Generic, Protocol, TypeVar
 
 import anyio
 
 from distinv.errors import ConfigError, LogUnavailable
-from distinv.transport.resolve import is_ip_address
+from distinv.transport.resolve import is_ip_address, look_up_host
 
 CONNECT_S = 3.0
 """Timeout for connecting to one host, including name lookup, TLS and login."""
@@ -48,10 +47,9 @@ class Hosts(Generic[Host]):
         if is_ip_address(name):
             return await connect(name)
         try:
-            results = await anyio.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+            found = await look_up_host(name)
         except (OSError, UnicodeError) as error:
             raise LogUnavailable(f"{host}: {error}") from None
-        found = dict.fromkeys(each[4][0] for each in results)
         addresses = self._addresses.setdefault(host, Hosts([]))
         known = [each for each in addresses._hosts if each in found]
         addresses._hosts = [each for each in found if each not in known] + known

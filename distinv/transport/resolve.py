@@ -59,12 +59,12 @@ async def resolve(host: str, port: int) -> tuple[Address, ...]:
     if is_ip_address(host):
         return ((canonical_host(host), port),)
     try:
-        found = await _lookup(host)
+        found = await look_up_host(host)
     except OSError as error:
         raise NameNotFound(
             f"cannot find an address of {host!r}: check the name, or use an IP address"
         ) from error
-    return tuple((number, port) for number in sorted(dict.fromkeys(found), key=host_rank))
+    return tuple((number, port) for number in sorted(found, key=host_rank))
 
 
 async def resolve_all(
@@ -99,6 +99,11 @@ async def resolve_all(
         for server in names:
             group.start_soon(resolve_one, server, group.cancel_scope)
     return results
+
+
+async def look_up_host(name: str) -> list[str]:
+    """Return each address of a name once, in the resolver's order. Raises OSError."""
+    return list(dict.fromkeys(await _lookup(name)))
 
 
 async def _lookup(name: str) -> list[str]:

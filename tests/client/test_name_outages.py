@@ -72,6 +72,15 @@ async def test_partitioned_client_opens(names):
             await client.available("MUG")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("names", ["fails"], indirect=True)
+@pytest.mark.parametrize("scheme", ["nats", "postgresql"])
+async def test_error_names_the_host_of_a_shared_log(names, scheme):
+    async with InventoryClient("shop", discovery=f"log:{scheme}://{HOST}") as client:
+        with pytest.raises(NoServer, match=HOST):
+            await client.available("MUG", timeout=0.05)
+
+
 async def test_lookup_may_take_longer_than_the_pause_between_attempts(names):
     names.known.add(HOST)
     names.delay_s = 0.1

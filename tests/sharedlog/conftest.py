@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import anyio
 import pytest
 from support.paused_loop import on_paused_loop
 
@@ -33,10 +32,10 @@ def dns(monkeypatch):
     """Replace DNS lookups with a dict from names to addresses, which the test fills in."""
     names = {}
 
-    async def getaddrinfo(name, port, **_):
+    async def look_up(name):
         if name not in names:
             raise OSError("unknown name")
-        return [(0, 0, 0, "", (address, 0)) for address in names[name]]
+        return names[name]
 
-    monkeypatch.setattr(anyio, "getaddrinfo", getaddrinfo)
+    monkeypatch.setattr("distinv.transport.resolve._lookup", look_up)
     return names

@@ -58,7 +58,7 @@ class Dialer:
         self.due_at: int | None = None
         """Time at which to call `on_deadline`."""
         self._medium = context.medium
-        self._unresolved = context.unresolved
+        self._discovery_problem = context.discovery_problem
         self._falls_back = context.falls_back
         self._endpoint = context.endpoint
         self._timing = context.timing
@@ -132,8 +132,8 @@ class Dialer:
     def describe_attempts(self) -> str:
         """Return sentences that say where the client has looked for servers, or an empty string."""
         text = self._describe_addresses()
-        if names := ", ".join(map(repr, self._unresolved())):
-            text += f" Cannot find an address of {names}: check the name and the name service."
+        if problem := self._discovery_problem():
+            text += f" {problem}"
         return text
 
     def _describe_addresses(self) -> str:
