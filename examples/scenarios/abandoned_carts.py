@@ -27,6 +27,7 @@ from random import Random
 import anyio
 from attrs import define, field
 from books import Books
+from order_desk import settle
 from stage import (
     Log,
     Report,
@@ -39,7 +40,6 @@ from stage import (
     seconds,
     show,
 )
-from till import settle
 from trading import open_shop, trading
 
 from distinv import InventoryClient, Level

@@ -21,8 +21,8 @@ from operator import itemgetter
 
 import anyio
 from attrs import define, field, frozen
+from order_desk import Settled, settle
 from retail_data import Movement
-from till import Settled, settle
 
 from distinv import InventoryClient
 from distinv.errors import DistinvError, InsufficientStock

@@ -6,8 +6,8 @@ Run each command in a separate terminal. The three servers discover each other a
     python examples/scenarios/server.py shop data/node-2
     python examples/scenarios/server.py shop data/node-3
 
-On Ctrl-C, a server transfers leadership if it is the leader, then stops. `till.py` is a matching
-client.
+On Ctrl-C, a server transfers leadership if it is the leader, then stops. `order_desk.py` is a
+matching client.
 
 With `--json`, the server prints a JSON report after it stops. Exit status: 0 after a clean stop, 1
 on failure, 2 for a usage error.

@@ -18,8 +18,8 @@ from random import Random
 
 import anyio
 from books import OPENING, Books
+from order_desk import settle
 from retail_data import Movement, MovementKind
-from till import settle
 
 from distinv import InventoryClient, calls
 from distinv.config import Limits

@@ -35,11 +35,11 @@ def program(name, inventory):
     return main
 
 
-def async_till(store):
+def async_orders(store):
     inventory = AsyncInventory()
     inventory._backend = backend_of(store)
     with ThreadPoolExecutor(1) as pool:  # The other run may have an event loop in this thread.
-        pool.submit(anyio.run, program("async_till", inventory), ["a", "b"], 3).result()
+        pool.submit(anyio.run, program("async_orders", inventory), ["a", "b"], 3).result()
 
 
 def transit(store):
@@ -70,8 +70,8 @@ def importing(kind, text):
 RECIPES = {
     "checkout": lambda store: program("checkout", store)("order", False),
     "declined-checkout": lambda store: program("checkout", store)("order", True),
-    "blocking-till": lambda store: program("blocking_till", store)("order", 2),
-    "async-till": async_till,
+    "blocking-order": lambda store: program("blocking_order", store)("order", 2),
+    "async-orders": async_orders,
     "expired-cart": lambda store: guide("commit_cart")(store, store.get_reservation(1)),
     "transit": transit,
     "stock-on-order": stock_on_order,

@@ -26,8 +26,8 @@ from distinv.testing.processes import ServerStatus
 sys.path.insert(0, str(Path(__file__).parents[2] / "examples" / "scenarios"))
 
 from books import OPENING, Books, OrderResult, digest_of
+from order_desk import Settled
 from retail_data import Movement
-from till import Settled
 
 STOCK = {"MUG": 5, "CUP": 5}
 ORDERS = {

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from distinv.sync import InventoryClient
+from distinv.sync import InventoryClient, Till
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
-PROGRAMS = ["node", "async_till", "blocking_till", "watcher", "checkout"]
+PROGRAMS = ["node", "async_orders", "blocking_order", "watcher", "checkout", "till"]
 PLUGINS = {
     "lowest_id_election": "somebody_alive and 5-0.1",
     "big_machine_election": "somebody_alive and 5-0.1",
@@ -43,6 +43,7 @@ def copied(directory: Path, cluster: str, name: str, *arguments: str) -> Iterato
         [sys.executable, f"{name}.py", *arguments],
         cwd=directory / name,
         env=dict(os.environ, DISTINV_CLUSTER=cluster, PYTHONPATH=str(ROOT)),
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -53,8 +54,8 @@ def copied(directory: Path, cluster: str, name: str, *arguments: str) -> Iterato
             process.kill()
 
 
-def output_of(process: subprocess.Popen, status: int = 0) -> str:
-    output, _ = process.communicate(timeout=MAX_WAIT_S)
+def output_of(process: subprocess.Popen, status: int = 0, typed: str = "") -> str:
+    output, _ = process.communicate(typed, timeout=MAX_WAIT_S)
     assert (process.returncode, "Traceback" in output) == (status, False), output
     return output
 
@@ -69,8 +70,8 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
 
         node = start("node", "data", "--expect", "1", "--election", "ring", "--backend", "trio")
         watcher = start("watcher")
-        concurrent = start("async_till", "a", "b", "c", "--mugs", "40")
-        blocking = start("blocking_till", "d", "--plates", "101")
+        concurrent = start("async_orders", "a", "b", "c", "--mugs", "40")
+        blocking = start("blocking_order", "d", "--plates", "101")
         checkout = start("checkout", "e")
 
         output = output_of(concurrent)
@@ -82,7 +83,7 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         assert "parcel 2: the order is fulfilled" in output
         assert output.endswith("98 lamps are left\n")
 
-        again, blocking = start("checkout", "e"), start("blocking_till", "f", "--plates", "6")
+        again, blocking = start("checkout", "e"), start("blocking_order", "f", "--plates", "6")
         assert output_of(again).endswith("98 lamps are left\n")
         assert output_of(blocking).endswith("f: sold\n94 plates are left\n")
         assert "ship PLATE: 94 available\n" in watcher.stdout
@@ -92,6 +93,32 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
             assert [server.election for server in client.status()] == ["ring"]
         node.send_signal(signal.SIGTERM)
         output_of(node)
+
+
+@pytest.mark.slow
+def test_till_starts_scans_and_voids_offline(tmp_path: Path) -> None:
+    cluster = f"shop-{secrets.token_hex(4)}"
+    node = tmp_path, cluster, "node", "data", "--expect", "1"
+
+    def run_till(typed: str) -> str:
+        with copied(tmp_path, cluster, "till", "till-7") as till:
+            return output_of(till, typed=typed)
+
+    with copied(*node), InventoryClient(cluster, timeout=MAX_WAIT_S) as office:
+        office.put_item("MUG", barcodes=["036000291452"])
+        office.put_item("TEA", unit="kg", scale=3)
+        office.receive({"MUG": 10, "TEA": 1000})
+        assert "{'MUG': 1}" in run_till("036000291452\n\n")
+
+    output = run_till("2*0036000291452\nVASE\nx*MUG\n0.25*TEA\n\n5*MUG\n\n")
+    assert "0 items have the code 'VASE'" in output
+    _, mistake = re.findall(r"^receipt (\w+):", output, re.MULTILINE)
+    run_till(f"void {mistake}\n")
+
+    with copied(*node), InventoryClient(cluster, timeout=MAX_WAIT_S) as office:
+        with Till(office, "till-7", journal=tmp_path / "till" / "till-7.db") as till:
+            assert till.sync()
+        assert (office.available("MUG"), office.available("TEA")) == (7, 750)
 
 
 def run_suites(directory: Path, selection: dict[str, str]) -> None:

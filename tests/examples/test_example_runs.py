@@ -27,12 +27,12 @@ import flash_sale_baskets  # noqa: E402
 import grow_and_shrink  # noqa: E402
 import lost_majority  # noqa: E402
 import nightly_import  # noqa: E402
-import offline_till  # noqa: E402
 import online_retail  # noqa: E402
+import order_desk  # noqa: E402
+import order_upload  # noqa: E402
 import server  # noqa: E402
 import stage  # noqa: E402
 import stocktake  # noqa: E402
-import till  # noqa: E402
 import two_clusters  # noqa: E402
 import worst_day  # noqa: E402
 
@@ -180,9 +180,9 @@ def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -
 
 
 @pytest.mark.slow
-def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> None:
+def test_order_upload_applies_repeated_upload_once(run_example: RunExample) -> None:
     report = run_example(
-        offline_till, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
+        order_upload, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
     )
     applied, replayed = report["applied"], report["replayed"]
     assert applied[0] == replayed[1] == report["lines"] - len(report["refused_lines"])
@@ -251,8 +251,8 @@ def test_worst_day_fails_if_a_till_loses_its_journal_too(
         (flash_sale, ["--units", "0"], "must be at least 1"),
         (lost_majority, ["--servers", "4"], "must be an odd number, at least 3"),
         (flash_sale, ["--loss", "1"], "must be at least 0 and less than 1"),
-        (till, ["shop", "MUG", "--sell", "-1"], "cannot be negative"),
-        (till, ["shop", "MUG", "--key", "nowhere"], "nowhere"),
+        (order_desk, ["shop", "MUG", "--sell", "-1"], "cannot be negative"),
+        (order_desk, ["shop", "MUG", "--key", "nowhere"], "nowhere"),
         (server, ["shop", "unused", "--election", "coin"], "choose one of: bully"),
     ],
 )
@@ -275,7 +275,7 @@ def test_usage_error_prints_message_without_traceback(
 
 
 @pytest.mark.slow
-def test_till_sells_through_reference_servers(tmp_path: Path) -> None:
+def test_order_desk_sells_through_reference_servers(tmp_path: Path) -> None:
     """Both scripts run on asyncio and on trio."""
     cluster = f"shop-{secrets.token_hex(4)}"
     running = [
@@ -289,7 +289,7 @@ def test_till_sells_through_reference_servers(tmp_path: Path) -> None:
         for n, backend in enumerate(("asyncio", "trio", "asyncio"))
     ]
     try:
-        ask = ("till.py", cluster, "MUG")
+        ask = ("order_desk.py", cluster, "MUG")
         status, report = run(*ask, "--receive", 10, "--sell", 6, "--reference", "order-1")
         assert (status, report["verdict"], report["sold"], report["available"]) == (0, "ok", 6, 4)
         assert len(report["servers"]) == 3

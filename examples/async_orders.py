@@ -1,6 +1,6 @@
-"""A till that sells several orders concurrently. Start the servers with node.py, then run:
+"""Sell several orders concurrently. Start the servers with node.py, then run:
 
-    python async_till.py order-1 order-2 order-3 --mugs 40
+    python async_orders.py order-1 order-2 order-3 --mugs 40
 
 The first run receives 100 mugs, so one of these orders is rejected. A second run sells nothing
 more, because each order's number is its idempotency key.
@@ -34,7 +34,7 @@ async def sell(inventory: InventoryClient, order: str, lines: dict[str, int]) ->
 
 
 async def main(orders: list[str], mugs: int) -> None:
-    async with InventoryClient(CLUSTER, name="async-till") as inventory:
+    async with InventoryClient(CLUSTER, name="async-orders") as inventory:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 100}, idempotency_key="first-mugs")
         async with anyio.create_task_group() as tasks:  # All tasks share one client.

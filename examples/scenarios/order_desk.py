@@ -1,20 +1,20 @@
-"""A till that receives and sells stock.
+"""A client that receives and sells stock.
 
 Start the servers with `server.py` or `distinv serve`, then run::
 
-    python examples/scenarios/till.py shop MUG --receive 100 --reference PO-7   # receive a delivery
-    python examples/scenarios/till.py shop MUG --sell 6 --reference order-1     # sell an order
+    python examples/scenarios/order_desk.py shop MUG --receive 100 --reference PO-7
+    python examples/scenarios/order_desk.py shop MUG --sell 6 --reference order-1
 
 The client discovers the servers automatically, but the application must decide how to handle
 errors. `settle` covers every case:
 
 - `InsufficientStock` is a final result.
 - `Unavailable` means that the call had no effect, so it is safe to retry.
-- `OutcomeUnknown` means that the call may have taken effect, so the till must find out.
+- `OutcomeUnknown` means that the call may have taken effect, so the program must find out.
 
 With this handling, no network or server failure can duplicate or lose a sale.
 
-The till itself may also crash and be rerun. It therefore derives an idempotency key from
+The program itself may also crash and be rerun. It therefore derives an idempotency key from
 `--reference`, so that an order repeated within seven days takes effect only once. Without a
 reference, each run is a new sale.
 
@@ -155,7 +155,7 @@ async def serve_customer(options: argparse.Namespace) -> dict[str, object]:
             # Report success right away, so that a failed query below is not mistaken for a failed
             # sale.
             before = " already" if settled.outcome.replayed else ""
-            print(f"till: the {kind} was{before} recorded at seq {settled.seq}", file=sys.stderr)
+            print(f"desk: the {kind} was{before} recorded at seq {settled.seq}", file=sys.stderr)
         return settled
 
     async with InventoryClient(options.cluster, name=options.name, key=options.key) as inventory:
@@ -184,7 +184,7 @@ async def serve_customer(options: argparse.Namespace) -> dict[str, object]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Receive and sell stock, as a till would.")
+    parser = argparse.ArgumentParser(description="Receive and sell stock.")
     parser.add_argument("cluster", help="cluster name")
     parser.add_argument("sku", help="SKU of the item to receive or sell")
     parser.add_argument("--receive", metavar="N", type=int, default=0, help="units to receive")
@@ -195,7 +195,7 @@ def main() -> int:
         help="order or delivery number; repeating it has no further effect",
     )
     parser.add_argument(
-        "--name", default="till", help="client name recorded in the ledger (default: till)"
+        "--name", default="desk", help="client name recorded in the ledger (default: desk)"
     )
     parser.add_argument("--key", metavar="FILE", help="cluster key file from `distinv keygen`")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
@@ -206,7 +206,7 @@ def main() -> int:
     try:
         found = anyio.run(serve_customer, options, backend=options.backend)
     except DistinvError as error:
-        print(f"till: {error}", file=sys.stderr)
+        print(f"desk: {error}", file=sys.stderr)
         if options.json:
             print(json.dumps({"verdict": error.code, "message": str(error)}))
         return 2 if isinstance(error, ConfigError) else 1

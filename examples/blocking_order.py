@@ -1,6 +1,6 @@
-"""A till without an event loop. Start the servers with node.py, then run:
+"""Sell an order without an event loop. Start the servers with node.py, then run:
 
-    python blocking_till.py order-4 --plates 6
+    python blocking_order.py order-4 --plates 6
 
 The first run receives 100 plates. A second run sells nothing more, because the order's number is
 its idempotency key.
@@ -29,7 +29,7 @@ def sell(inventory: InventoryClient, order: str, lines: dict[str, int]) -> Recei
 
 
 def main(order: str, plates: int) -> None:
-    with InventoryClient(CLUSTER, name="blocking-till") as inventory:  # Threads can share it.
+    with InventoryClient(CLUSTER, name="blocking-order") as inventory:  # Threads can share it.
         inventory.put_item("PLATE")
         inventory.receive({"PLATE": 100}, idempotency_key="first-plates")
         receipt = sell(inventory, order, {"PLATE": plates})

@@ -25,7 +25,7 @@ from distinv.testing import MemoryCluster
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "examples" / "scenarios"))
 
-import till
+import order_desk
 
 pytestmark = pytest.mark.anyio
 
@@ -57,18 +57,20 @@ class Scripted:
             raise end
         return end
 
-    async def settle(self, max_wait_s: float = 60.0, *, has_key: bool = False) -> till.Settled:
+    async def settle(
+        self, max_wait_s: float = 60.0, *, has_key: bool = False
+    ) -> order_desk.Settled:
         client = cast(InventoryClient, self)
-        return await till.settle(client, self.ship, max_wait_s, has_key=has_key)
+        return await order_desk.settle(client, self.ship, max_wait_s, has_key=has_key)
 
 
 @pytest.fixture(autouse=True)
 def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(till, "PAUSE_S", 0)
+    monkeypatch.setattr(order_desk, "PAUSE_S", 0)
 
 
 async def test_settle_treats_receipt_and_rejection_as_final() -> None:
-    assert await Scripted(RECEIPT).settle() == till.Settled(RECEIPT, 0)
+    assert await Scripted(RECEIPT).settle() == order_desk.Settled(RECEIPT, 0)
     found = await Scripted(SHORT).settle()
     assert found.outcome is SHORT
     assert not found.accepted
@@ -84,12 +86,12 @@ async def test_settle_returns_reservation_even_if_response_was_lost() -> None:
 
 async def test_settle_retries_after_unavailable() -> None:
     found = await Scripted(NoLeader(), NoLeader(), RECEIPT).settle()
-    assert found == till.Settled(RECEIPT, 0)
+    assert found == order_desk.Settled(RECEIPT, 0)
 
 
 async def test_settle_retries_resolve_until_outcome_is_known() -> None:
     shop = Scripted(UNKNOWN, resolved=(NoLeader(), UNKNOWN, RECEIPT))
-    assert await shop.settle() == till.Settled(RECEIPT, 1)
+    assert await shop.settle() == order_desk.Settled(RECEIPT, 1)
     assert shop.resolved_keys == ["5:1"] * 3
 
 
@@ -101,7 +103,7 @@ async def test_unknown_outcome_can_resolve_to_rejection() -> None:
 
 async def test_settle_resends_command_that_had_no_effect() -> None:
     shop = Scripted(UNKNOWN, UNKNOWN, RECEIPT, resolved=(None, None))
-    assert await shop.settle() == till.Settled(RECEIPT, 2)
+    assert await shop.settle() == order_desk.Settled(RECEIPT, 2)
 
 
 async def test_settle_propagates_request_errors() -> None:
@@ -118,7 +120,7 @@ async def test_settle_raises_last_error_after_max_wait() -> None:
 
 async def test_settle_resends_keyed_command_after_unknown_outcome() -> None:
     shop = Scripted(UNKNOWN, UNKNOWN, RECEIPT)
-    assert await shop.settle(has_key=True) == till.Settled(RECEIPT, 2)
+    assert await shop.settle(has_key=True) == order_desk.Settled(RECEIPT, 2)
     assert shop.resolved_keys == []
     with pytest.raises(OutcomeUnknown):
         await Scripted(UNKNOWN).settle(max_wait_s=-1.0, has_key=True)
@@ -130,10 +132,10 @@ async def test_order_is_applied_once_when_the_till_is_run_again(
     async def available(sku: str, receive: int, sell: int, reference: str | None) -> object:
         options = Namespace(cluster="shop", name="till", key=None, sku=sku, reference=reference)
         options.receive, options.sell = receive, sell
-        return (await till.serve_customer(options))["available"]
+        return (await order_desk.serve_customer(options))["available"]
 
     async with MemoryCluster(1) as cluster:
-        monkeypatch.setattr(till, "InventoryClient", lambda *given, **more: cluster.client())
+        monkeypatch.setattr(order_desk, "InventoryClient", lambda *given, **more: cluster.client())
         for sku in ("MUG", "MUG", "TEA"):
             assert await available(sku, 100, 6, "order-1") == 94
         with pytest.raises(IdempotencyKeyReused):

@@ -1,6 +1,6 @@
 """A till uploads its offline orders twice, and each order takes effect once.
 
-    python examples/scenarios/offline_till.py --json
+    python examples/scenarios/order_upload.py --json
 
 While it was offline, the till kept selling and wrote its orders to a file. Back online, it uploads
 the file as one import in which each order is atomic. It cannot tell whether the upload succeeded,
