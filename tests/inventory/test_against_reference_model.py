@@ -123,8 +123,10 @@ class Shop(RuleBasedStateMachine):
         """Send a single operation through its own method, and several through `execute`."""
         self.model.pass_time(self.clock())
         expected = self.model.execute(operations, key)
-        if len(operations) == 1:
-            ((name, arguments),) = operations
+        name, arguments = operations[0]
+        # This method would send a second command, to find out whether its sheet was split.
+        would_probe = name == "record_count" and expected.code == "idempotency_key_reused"
+        if len(operations) == 1 and not would_probe:
             method = getattr(self.store, name)
             assert result_of(method, **arguments, idempotency_key=key) == expected.value
         else:

@@ -114,11 +114,15 @@ def replayed(records: Records) -> ReferenceModel:
     """Replay the commands in the model in seq order, and check that every result matches."""
     model = ReferenceModel(LIMITS)
     ordered = {row["seq"]: (sent, row) for sent, row in records.results if not row.get("replayed")}
-    assert sorted(ordered) == [*range(1, len(ordered) + 1)]
     changes = [change for change in records.seen if isinstance(change, Change)]
-    for seq, (sent, result) in sorted(ordered.items()):
-        model.pass_time(result.get("at", model.state.time_us))
-        assert model.execute(*sent).receipt == result
+    paying = [change.seq for change in changes if change.kind == "expire" and change.entries]
+    seqs = sorted([*ordered, *paying])
+    assert seqs == [*range(1, len(seqs) + 1)]
+    for seq in seqs:
+        if seq in ordered:
+            sent, result = ordered[seq]
+            model.pass_time(result.get("at", model.state.time_us))
+            assert model.execute(*sent).receipt == result
         for change in changes:
             if (change.seq, change.kind) == (seq, "expire"):
                 model.pass_time(plain(change.at))
@@ -138,3 +142,14 @@ def test_cluster_matches_reference_model_despite_restarts(seed: int) -> None:
     records = anyio.run(run_rounds, rounds, backend=backend, backend_options=options)
     model = replayed(records)
     assert records.state == {name: model.query(name) for name in records.state}
+
+
+@pytest.mark.slow
+def test_cluster_matches_reference_model_if_an_expiry_pays_off_a_shortfall() -> None:
+    backend, options = jumping_clock("asyncio")
+    carts = [("reserve", {"lines": {"A": 2}, "ttl": 1})] * 2
+    sale = ("purchase", {"lines": {"A": 6}, "happened": True})
+    rounds = [Round([Sent([*carts, sale], None)], 0, 2.0), Round([Sent([sale], None)], None, 0.0)]
+    records = anyio.run(run_rounds, rounds, backend=backend, backend_options=options)
+    changes = replayed(records).changes
+    assert [change["seq"] for change in changes if change["kind"] == "expire"] == [3, 3]

@@ -23,7 +23,8 @@ from distinv.runtime.maintenance.rewind import rewind
 from distinv.wire.batch import ClusterSettings
 
 TABLES = (
-    "items levels shortfalls thresholds reservations counts last_counts reversals partial_reversals"
+    "items levels thresholds reservations counts last_counts reversals partial_reversals "
+    "distinv_shortfalls"
 )
 TINY_CACHE = Limits(levels_cached=2, ledger_block_rows=3)
 

@@ -59,7 +59,7 @@ class Draw:
 
     def _as_happened(self, request: Row, state: State) -> Row:
         """Turn a request into a report, often with a time at which a request could not be late."""
-        arguments = request | {"happened": True}
+        arguments: Row = request | {"happened": True}
         if "locations" in arguments:
             arguments["locations"] = arguments["locations"][:1]
         now = EPOCH + timedelta(microseconds=state.time_us)
