@@ -138,6 +138,14 @@ def test_count_that_needs_a_cover_can_be_found_again(shop):
     assert mugs(shop) == (0, 8)
 
 
+def test_step_of_a_count_is_its_position_after_the_cover(shop):
+    sell(shop.at(10), 25)
+    receipt = shop.set_on_hand("MUG", 18, force=True, reason="count", occurred_at=hour(9))
+    cover, count = shop.machine._tables.ledger.record(receipt.seq).effects
+    assert cover.kind == commands.Kind.SHORTFALL
+    assert count.recounts[0].after.step == 2
+
+
 def test_exact_time_holds_within_five_minutes_also_after_an_undone_count(shop):
     shop.count_mugs(15)
     second = shop.set_on_hand("MUG", 9, force=True, reason="count")
