@@ -149,6 +149,7 @@ def make_app(
 
     routes = _operation_routes(handler_for)
     routes.append(open_route("/openapi.json", _openapi))
+    routes.append(open_route("/openapi-lists.json", partial(_openapi, lists_only=True)))
     middleware = []
     if allowed_origins:
         # Other origins get only the routes so far. Only streams accept the page's cookie.
@@ -461,9 +462,9 @@ _check_names = json.JSONDecoder(object_pairs_hook=_reject_duplicates).decode
 # --- other routes ---------------------------------------------------------------------------------
 
 
-async def _openapi(request: Request) -> JSONResponse:
+async def _openapi(request: Request, *, lists_only: bool = False) -> JSONResponse:
     servers = [{"url": request.scope.get("root_path", "") or "/"}]
-    return JSONResponse({**document(), "servers": servers})
+    return JSONResponse({**document(lists_only=lists_only), "servers": servers})
 
 
 async def _metrics(metrics: WebMetrics, anonymous: AnonymousPolicy, request: Request) -> Response:

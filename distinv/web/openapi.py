@@ -67,8 +67,13 @@ _BINARY = {"type": "string", "format": "binary"}
 
 
 @cache
-def document() -> dict[str, Any]:
-    schemas = Schemas()
+def document(*, lists_only: bool = False) -> dict[str, Any]:
+    """Return the OpenAPI document.
+
+    With `lists_only`, a field that accepts a map or a list is described as a list, because OpenAPI
+    Generator cannot express that union.
+    """
+    schemas = Schemas(lists_only=lists_only)
     schemas.named("Problem", _problem_schema(schemas))
     paths: dict[str, dict[str, Any]] = {}
     for operation in OPERATIONS:

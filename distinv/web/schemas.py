@@ -58,7 +58,8 @@ def reference(name: str) -> dict[str, Any]:
 class Schemas:
     """Schema generator that collects each class as a named component, for use in references."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, lists_only: bool = False) -> None:
+        self._lists_only = lists_only
         self.components: dict[str, Any] = {}
         self._classes: dict[str, type] = {}
 
@@ -71,7 +72,7 @@ class Schemas:
         if origin is Literal:
             return {"type": "string", "enum": list(arguments)}
         if origin in (Union, UnionType):
-            return {"anyOf": [self.of(member) for member in arguments]}
+            return self._union(arguments)
         if origin is Page:
             return self._page(arguments[0])
         if origin is Annotated:
@@ -83,6 +84,16 @@ class Schemas:
         if origin in (dict, Mapping):
             return {"type": "object", "additionalProperties": self.of(arguments[1])}
         return self._component(kind)
+
+    def _union(self, members: Sequence[Any]) -> dict[str, Any]:
+        """Return the schema of a union. With `lists_only`, a union with a list omits its map."""
+        choices = [self.of(member) for member in members]
+        has_list = any(choice.get("type") == "array" for choice in choices)
+        if self._lists_only and has_list:
+            choices = [choice for choice in choices if choice.get("type") != "object"]
+        if len(choices) == 1:
+            return choices[0]
+        return {"anyOf": choices}
 
     def _bounded(self, kind: Any, bounds: msgspec.Meta) -> dict[str, Any]:
         """Return the schema of a number that is annotated with its range."""

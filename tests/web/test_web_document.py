@@ -129,3 +129,36 @@ async def test_error_names_the_first_unknown_sku_without_the_right_to_read():
     async with MemoryCluster(1, key=key) as cluster, cluster.client(None, key=till) as client:
         rejected = await Caller(make_app(client))("POST", "/ship", {"lines": {"A": 1, "B": 1}})
     assert (rejected.status, rejected.json["skus"]) == (404, ["A"])
+
+
+def differences(first, second):
+    """Yield the innermost pairs of values in which two documents differ."""
+    if isinstance(first, dict) and first.keys() == second.keys():
+        for key in first:
+            yield from differences(first[key], second[key])
+    elif first != second:
+        yield first, second
+
+
+async def test_openapi_lists_differs_only_by_omitting_the_map_form_of_lines(call):
+    as_map = {"type": "object", "additionalProperties": {"type": "integer", "format": "int64"}}
+    as_list = {"type": "array", "items": {"$ref": "#/components/schemas/LineWanted"}}
+    null = {"type": "null"}
+    variant = (await call("GET", "/openapi-lists.json")).json
+    full = (await call("GET", "/openapi.json")).json
+
+    changes = list(differences(full, variant))
+    assert len(changes) == json.dumps(full).count(json.dumps(as_list))
+    assert changes
+    for before, after in changes:
+        if isinstance(before, list):  # These are the choices of a field that may be null.
+            assert before == [as_map, as_list, null]
+            assert after == [as_list, null]
+        else:
+            assert before.pop("anyOf") == [as_map, as_list]
+            assert after == before | as_list
+
+
+async def test_openapi_lists_needs_no_credential(call):
+    assert (await call("GET", "/items", host="other.example")).status == 421
+    assert (await call("GET", "/openapi-lists.json", host="other.example")).status == 200
