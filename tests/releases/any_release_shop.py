@@ -9,6 +9,7 @@ from __future__ import annotations
 import csv
 import json
 import sys
+from datetime import datetime
 from pathlib import Path
 
 import anyio
@@ -38,8 +39,10 @@ async def decodes_slowly(client, last_seq):
     return tolerant._type_of.cache_info().misses > 0
 
 
-async def report(client, dated_by):
+async def report(client, dated_by, since=None):
     options = {} if dated_by == "booking" else {"dated_by": dated_by}
+    if since is not None:
+        options["since"] = datetime.fromisoformat(since)
     await client.export("report.csv", what="report", **options)
     return read_report(Path("report.csv"))
 

@@ -165,6 +165,22 @@ async def test_old_reports_show_an_open_shortfall_as_a_count_difference(client, 
         }
 
 
+@since_protocol(6)
+async def test_old_report_never_moves_a_shortfall_into_the_period_of_a_count(client, old):
+    await client.set_on_hand("A", 6, force=True, reason="count")
+    since = (await client.ship({"C": 7}, happened=True)).at.isoformat()
+    assert (await old("report", "event", since))["C"] == {"sold": 7, "count_difference": 7}
+
+    await client.ship({"A": 9}, happened=True)
+    assert "use distinv 0.8" in await old("report", "event", since)
+    by_booking = await old("report", "booking", since)
+    assert by_booking["A"] == {"opening": 12, "sold": 9, "count_difference": 3, "closing": 6}
+
+    await client.receive({"A": 10})
+    by_event = await old("report", "event", since)
+    assert by_event["A"] == {"opening": 12, "received": 10, "sold": 9, "closing": 13}
+
+
 @since_protocol(7)
 async def test_old_reports_equal_new_ones_once_nothing_is_short(client, old, tmp_path):
     await send_random_commands(client, 400)
