@@ -84,8 +84,8 @@ class StockCopy:
         """Whether `till_claims` includes the claims that are older than this copy."""
         self._levels: dict[str, dict[str, bytes]] = {}
         """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
-        self._with_shortfall: set[tuple[str, str]] = set()
-        """The SKU and location of each level that has a shortfall."""
+        self.short_levels: list[tuple[str, str]] = []
+        """The SKU and location of each level that has a shortfall, sorted."""
         self._buffer = bytearray()
         """Space for encoding a level. A copy of it has no spare capacity."""
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
@@ -171,6 +171,15 @@ class StockCopy:
             if subject.reorder_point < 0:
                 del self.reorder_points[subject.sku]
 
+    def _update_short_levels(self, row: LevelRow | LineEffect) -> None:
+        key = row.sku, row.location
+        at = bisect_left(self.short_levels, key)
+        is_listed = self.short_levels[at : at + 1] == [key]
+        if row.shortfall and not is_listed:
+            self.short_levels.insert(at, key)
+        elif is_listed and not row.shortfall:
+            del self.short_levels[at]
+
     def _put_level(self, row: LevelRow | LineEffect, version: int) -> None:
         quantities = _Quantities(
             row.on_hand, row.reserved, row.committed, version, row.waiting, row.shortfall
@@ -178,10 +187,8 @@ class StockCopy:
         _encode_into(quantities, self._buffer)
         # All levels of a location share one string for its name.
         self._levels.setdefault(row.sku, {})[intern(row.location)] = bytes(self._buffer)
-        if row.shortfall:
-            self._with_shortfall.add((row.sku, row.location))
-        elif self._with_shortfall:
-            self._with_shortfall.discard((row.sku, row.location))
+        if row.shortfall or self.short_levels:
+            self._update_short_levels(row)
         run_out = self._run_out.get(row.location)
         if run_out is not None:
             run_out.discard(row.sku)
@@ -227,11 +234,6 @@ class StockCopy:
     def levels(self, sku: str) -> list[Level]:
         """Return an item's levels, sorted by location."""
         return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
-
-    def shortfalls(self, location: str = "") -> list[Level]:
-        """Return the levels with a shortfall at a location or at all, by SKU and location."""
-        keys = [(sku, name) for sku, name in self._with_shortfall if location in ("", name)]
-        return [self.level(*key) for key in sorted(keys)]
 
     def available(self, sku: str, names: Iterable[str] | None = None, keep: int = 0) -> int:
         """Return the units that can be sold from the named locations, or from all."""

@@ -91,10 +91,9 @@ def test_stock_copy_follows_shortfalls(short: CheckedStore) -> None:
 
     def catch_up() -> None:
         copy.apply(run_now(backend_of(short).query(query_builders.history(copy.position, 100))))
-        assert copy.shortfalls() == list(short.shortfalls())
+        assert [copy.level(*key) for key in copy.short_levels] == list(short.shortfalls())
 
     catch_up()
-    assert units(copy.shortfalls("back")) == [("MUG", "back", 4)]
     assert copy.stocked("back") == ["MUG"]
     short.receive({"MUG": 4}, location="back")
     short.ship({"CUP": 1}, location="back", happened=True)

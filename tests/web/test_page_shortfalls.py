@@ -11,7 +11,8 @@ from urllib.parse import urlencode
 import pytest
 from asgi_caller import Caller
 
-from distinv import InventoryStore, LiveStock
+from distinv import InventoryStore, LiveStock, calls
+from distinv.api.stock_copy import StockCopy
 from distinv.testing import jumping_clock
 from distinv.web import make_app
 from distinv.web.page.items import curve_of
@@ -83,6 +84,24 @@ async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
     text = await page.read(path, if_none_match=page.etag)
     assert text
     assert WORDS not in text
+
+
+@pytest.mark.parametrize("path", ["/", "/ui/orders", "/ui/claims"])
+async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch, path):
+    skus = [f"BAG-{number:03}" for number in range(300)]
+    for start in range(0, len(skus), 100):
+        await page.client.execute(list(map(calls.put_item, skus[start : start + 100])))
+    await page.client.purchase(dict.fromkeys(skus, 1), happened=True)
+    read_skus = set()
+    level = StockCopy.level
+
+    def noting_level(copy, sku, location):
+        read_skus.add(sku)
+        return level(copy, sku, location)
+
+    monkeypatch.setattr(StockCopy, "level", noting_level)
+    assert WORDS in await page.read(path)
+    assert skus[-1] not in read_skus
 
 
 async def test_shortfall_and_claim_are_one_figure(page):

@@ -61,8 +61,8 @@ def routes() -> list[PageRoute]:
 
 async def _orders(visit: Visit) -> Response:
     copy = visit.stock.copy
-    short = [(level.sku, level.location) for level in copy.shortfalls()]
-    visit.stop_if_unchanged(copy.orders_position(visit.location), bool(copy.till_claims), short)
+    position = copy.orders_position(visit.location)
+    visit.stop_if_unchanged(position, bool(copy.till_claims), copy.short_levels)
     return visit.render(
         "orders",
         show=_show(visit),

@@ -147,7 +147,7 @@ async def table(visit: Visit) -> Table:
     copy = visit.stock.copy
     chosen = _filter(visit)
     _total, items = chosen.find(copy, 0, len(copy.items))
-    is_oversold = bool(copy.till_claims or copy.shortfalls())
+    is_oversold = bool(copy.till_claims or copy.short_levels)
     oversold_headings = [_("Sold, but not in the books")] if is_oversold else []
 
     def amounts(item: Item, *numbers: int | None) -> Row:

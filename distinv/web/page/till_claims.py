@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError, ReservationClosed
-from distinv.model import Level, Reservation
+from distinv.model import Reservation
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
 from distinv.web.page.visit import PageRoute, Visit
@@ -23,13 +23,15 @@ async def _list(visit: Visit) -> Response:
     copy = visit.stock.copy
     visit.stop_if_unchanged(copy.position)
     sku = visit.query.get("sku", "")
-    short_levels = [level for level in copy.shortfalls() if sku in ("", level.sku)]
+    short_levels = copy.short_levels
+    if sku:
+        short_levels = [(each, location) for each, location in short_levels if each == sku]
     rows = [*short_levels, *copy.till_claims.oldest_first(sku)]
     page, pages = page_number(visit, len(rows))
     shown = rows[(page - 1) * ROWS : page * ROWS]
     return visit.render(
         "claims",
-        short_levels=[row for row in shown if isinstance(row, Level)],
+        short_levels=[copy.level(*row) for row in shown if isinstance(row, tuple)],
         claims=[row for row in shown if isinstance(row, Reservation)],
         page=page,
         pages=pages,

@@ -274,7 +274,7 @@ class Visit:
         return copy.level(sku, location).shortfall + copy.till_claims.units(sku, location).total > 0
 
     def has_oversold_goods(self) -> bool:
-        return bool(self.stock.copy.till_claims or self.stock.copy.shortfalls())
+        return bool(self.stock.copy.till_claims or self.stock.copy.short_levels)
 
     def ordered_obstacles(self, error: ShortageError) -> dict[Shortage, Obstacle]:
         """Return the shortages that orders have caused, with no committed claim among them."""
