@@ -519,3 +519,20 @@ async def test_doubt_is_a_preselected_choice_until_a_booking_confirms_it(browser
     await browser.press("Book the file")
     assert await client.available("MUG") == 13
     assert "Questions about this file" not in await browser.upload(content.format(6), "receive")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "quantity", "net"),
+    [("receive", 2, -1), ("receive", 10, 7), ("set", 0, 0), ("set", 4, 4)],
+)
+async def test_undo_of_an_upload_restores_a_shortfall(browser, client, kind, quantity, net):
+    await client.purchase({"MUG": 8}, happened=True)
+    await browser.upload(f"sku,quantity\nMUG,{quantity}\n", kind)
+    assert f"main −3 {net} +{net + 3}".replace("-", "−") in browser.text
+    await browser.press("Book the file")
+    level = await client.level("MUG")
+    assert level.on_hand - level.shortfall == net
+    assert "Undone." in await browser.press("Undo")
+    assert (await client.level("MUG")).shortfall == 3
+    assert "Some goods are sold, but not in the books." in browser.text
