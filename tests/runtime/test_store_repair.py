@@ -283,3 +283,22 @@ async def test_wrong_store_with_valid_checksums_is_not_saved_in_a_shared_log(tmp
         await client.receive({"MUG": 1})
         with pytest.raises(StoreDamaged, match="inconsistent"):
             await server._driver.copy_store()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "damage", ["UPDATE distinv_shortfalls SET units = 1", "DELETE FROM distinv_shortfalls"]
+)
+async def test_damaged_shortfall_is_repaired_from_a_peer(tmp_path, damage):
+    cluster = short_log(tmp_path)
+    async with cluster.server(1), cluster.server(2), cluster.client() as client:
+        async with running(cluster.server(3)) as (server,):
+            await stock(client, server)
+            await client.purchase({"MUG": 12}, happened=True)
+            await eventually(server._engine.machine.count_short_levels)
+        with closing(sqlite3.connect(tmp_path / "node-3" / STORE_FILE)) as database, database:
+            assert database.execute(damage).rowcount
+        async with cluster.server(3) as server:
+            await eventually(lambda: is_repaired(server))
+            assert server._engine.machine.count_short_levels() == 1
+            assert server._engine.machine.digest() == await client.digest()
