@@ -6,17 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
-import anyio
-
 from benchmarks.till_shop import BAG, DAY_S, Clock, Shop, lines_of
 from distinv.api.backend import backend_of
 from distinv.sync import InventoryClient, Till
 from distinv.testing.processes import ServerFailed
 
-OUTAGES_S = {"10 seconds": 10, "5 minutes": 307, "30 minutes": 1_800, "a day": DAY_S}
-"""The ages of the receipts. Those of 5 minutes are claimed, and booked three seconds later."""
+OUTAGES_S = {"10 seconds": 10, "5 minutes": 300, "30 minutes": 1_800, "a day": DAY_S}
+"""The ages of the receipts."""
 SYNCS = 10
-_CLAIM_S = 3.5
 
 
 @contextmanager
@@ -68,21 +65,17 @@ async def after_outage(
         if restarts:
             till.close()
             till = stack.enter_context(open_till())
-        if not till.sync():
-            await anyio.sleep(_CLAIM_S)
-            till.sync()
+        till.sync()
     await shop.check_booked(earlier + receipts)
     return requests() / receipts
 
 
 async def entries_while_waiting(shop: Shop, inventory: InventoryClient) -> dict[str, int]:
     """Return the log entries that `SYNCS` further attempts add, before and after a restart."""
-    inventory.put_item("SOLD-OUT")
     open_till = till_opener(shop, inventory, Clock())
     entries = {}
     with open_till() as till:
         for number in range(10):
-            till.sell(f"stock-{number}", {"SOLD-OUT": 1})
             till.sell(f"catalog-{number}", {"UNKNOWN": 1})
             till.take_back(f"sale-{number}", {BAG: 1}, sale="distinv-till:absent:1")
         till.sync()
@@ -98,6 +91,6 @@ async def _entries_of_syncs(shop: Shop, till: Till) -> int:
         till.sync()
     after = await shop.servers.wait_converged()
     causes = {receipt.waits_for for receipt in till.unbooked()}
-    if causes != {"stock", "catalog", "sale"}:
+    if causes != {"catalog", "sale"}:
         raise ServerFailed(f"the receipts wait for unexpected causes: {sorted(causes)}")
     return after[0].applied - before[0].applied

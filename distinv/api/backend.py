@@ -57,6 +57,8 @@ class Backend(ABC):
     """The name of the cluster, or "" for a store."""
     own_clock: Callable[[], int] | None = None
     """The clock of a store, which timestamps its commands itself."""
+    timeout_us = 0
+    """The default timeout of a call to one cluster. A store has none."""
     is_partitioned = False
     """Whether the inventory consists of partitions, each with its own history."""
 

@@ -86,6 +86,7 @@ class ThreadBackend(Backend, Generic[Client]):
         unused = make()  # Report invalid settings now, not on the first call.
         self.claims = backend_of(unused).claims
         self.cluster_name = backend_of(unused).cluster_name
+        self.timeout_us = backend_of(unused).timeout_us
         self._class_name = type(unused).__name__
         self._unopened = repr(unused)
         self._make: Callable[[], Client] = make

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import weakref
 from collections.abc import Callable
+from datetime import datetime
 from threading import Event, Lock, Thread, current_thread
 from typing import Self
 from uuid import UUID
@@ -15,7 +16,15 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import MAIN, Lines
-from distinv.till.register import CLOSE_S, ReceiptNumber, Register, Settings, UnbookedReceipt
+from distinv.till.bookkeeper import now_s
+from distinv.till.register import (
+    CLOSE_S,
+    TURN_S,
+    ReceiptNumber,
+    Register,
+    Settings,
+    UnbookedReceipt,
+)
 
 
 @refuses("async with", "use `with`, or distinv.Till in asynchronous code")
@@ -60,33 +69,51 @@ class Till:
         """Wait at most two seconds for the last receipts, and close the journal."""
         self._worker.close()
 
-    def sell(self, number: ReceiptNumber, lines: Lines) -> str:
+    def sell(
+        self, number: ReceiptNumber, lines: Lines, *, occurred_at: datetime | None = None
+    ) -> str:
         """Record a sale that has happened, and return its reference."""
-        reference = self._register.sell(number, lines)
+        reference = self._register.sell(number, lines, self._register.stamp(occurred_at))
         self._worker.wakeup.set()
         return reference
 
     def take_back(
-        self, number: ReceiptNumber, lines: Lines, *, sale: str | UUID | None = None
+        self,
+        number: ReceiptNumber,
+        lines: Lines,
+        *,
+        sale: str | UUID | None = None,
+        occurred_at: datetime | None = None,
     ) -> str:
         """Record goods that a customer has brought back, and return the reference."""
-        reference = self._register.take_back(number, lines, sale)
+        reference = self._register.take_back(number, lines, sale, self._register.stamp(occurred_at))
         self._worker.wakeup.set()
         return reference
+
+    def void(self, number: ReceiptNumber) -> None:
+        """Record that a receipt never happened."""
+        self._register.void(number)
+        self._worker.wakeup.set()
 
     def sync(self) -> bool:
         """Book all that can be booked now, and return whether the inventory has every receipt."""
         self._register.file.check_open()
-        with self._worker.booking:
-            run_now(self._register.bookkeeper.run())
-        return self._register.is_settled()
+        bookkeeper = self._register.bookkeeper
+        called_s = now_s()
+        while bookkeeper.patience_s(called_s) != 0:
+            if self._worker.booking.acquire(timeout=TURN_S):
+                try:
+                    return run_now(bookkeeper.sync(called_s))
+                finally:
+                    self._worker.booking.release()
+        return False
 
     def unbooked(self) -> list[UnbookedReceipt]:
         """Return the open receipts, oldest first, without contacting a server."""
-        return self._register.unbooked()
+        return self._register.unbooked(self._register.stamp())
 
     def dismiss(self, number: ReceiptNumber) -> None:
-        """Stop booking a receipt, even after a restore, and release its claims."""
+        """Give up the lines that `unbooked` lists for a receipt, or a void that was refused."""
         self._register.dismiss(number)
         self._worker.wakeup.set()
 

@@ -5,19 +5,28 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from datetime import datetime
 from typing import Self, TypeVar
 from uuid import UUID
 
 import anyio
 
-from distinv._util.eventloop import close_stack
+from distinv._util.eventloop import Detached, close_stack
 from distinv._util.settings import checked_flag
 from distinv._util.wrong_with import refuses
 from distinv.api.backend import backend_of
 from distinv.errors import ConfigError
 from distinv.methods.async_inventory import AsyncInventory
 from distinv.model import MAIN, Lines
-from distinv.till.register import CLOSE_S, ReceiptNumber, Register, Settings, UnbookedReceipt
+from distinv.till.bookkeeper import now_s
+from distinv.till.register import (
+    CLOSE_S,
+    TURN_S,
+    ReceiptNumber,
+    Register,
+    Settings,
+    UnbookedReceipt,
+)
 
 T = TypeVar("T")
 
@@ -26,8 +35,8 @@ T = TypeVar("T")
 class Till:
     """Record sales on this machine's disk, and book them when possible. See "Tills" in the manual.
 
-    Use it as an async context manager while the client is open. Entering does not wait for the
-    servers, and leaving waits at most two seconds for the last receipts.
+    Use `async with`, or `open` and `aclose`, while the client is open. Opening does not wait for
+    the servers, and closing waits at most two seconds for the last receipts.
 
     Args:
         inventory: An asynchronous client, which must not be partitioned.
@@ -61,6 +70,7 @@ class Till:
         self._background = checked_flag("background", background)
         self._register: Register | None = None
         self._stack = AsyncExitStack()
+        self._detached: Detached | None = None
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as stack:
@@ -84,13 +94,42 @@ class Till:
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await close_stack(self._stack, error)
 
-    async def sell(self, number: ReceiptNumber, lines: Lines) -> str:
+    async def open(self) -> Self:
+        """Open the till without `async with`, until any task of this event loop awaits `aclose`."""
+        if self._register is not None and self._register.file.is_open:
+            raise ConfigError("this Till is already open")
+        detached = Detached(self)
+        await detached.open()
+        self._detached = detached
+        return self
+
+    async def aclose(self) -> None:
+        """Close a till that was opened with `open`. Closing it again has no effect.
+
+        Raises:
+            ConfigError: The till was opened by `async with`, which closes it automatically.
+        """
+        if self._register is None or not self._register.file.is_open:
+            return
+        if self._detached is None:
+            raise ConfigError(
+                "aclose() can only close a Till that was opened with open(); exit the `async with` "
+                "block instead"
+            )
+        await self._detached.aclose()
+        self._detached = None
+
+    async def sell(
+        self, number: ReceiptNumber, lines: Lines, *, occurred_at: datetime | None = None
+    ) -> str:
         """Record a sale that has happened. This waits only for the till's disk.
 
         Args:
             number: The receipt's number, which this till has never used for another receipt.
                 Repeating a call has no effect.
             lines: The goods, in units. They need not be in stock, or even in the catalog.
+            occurred_at: The true time of a receipt that is entered later, with a time zone. It
+                decides whether a count already includes the sale.
 
         Returns:
             The reference of the sale in the ledger, which `take_back` accepts at any till.
@@ -99,10 +138,16 @@ class Till:
             InvalidRequest: An argument is malformed, or the number is that of another receipt.
             StorageError: The journal cannot be written.
         """
-        return await self._change(lambda register: register.sell(number, lines))
+        stamp = self._opened().stamp(occurred_at)
+        return await self._change(lambda register: register.sell(number, lines, stamp))
 
     async def take_back(
-        self, number: ReceiptNumber, lines: Lines, *, sale: str | UUID | None = None
+        self,
+        number: ReceiptNumber,
+        lines: Lines,
+        *,
+        sale: str | UUID | None = None,
+        occurred_at: datetime | None = None,
     ) -> str:
         """Record goods that a customer has brought back, like `sell`, and return the reference.
 
@@ -111,27 +156,52 @@ class Till:
             lines: The goods, which go into the stock of this till's location.
             sale: The reference of their sale. The return then waits until that sale is booked, and
                 cannot exceed it. Without a sale, the till needs the right `receive`.
+            occurred_at: The true time of a return that is entered later.
         """
-        return await self._change(lambda register: register.take_back(number, lines, sale))
+        stamp = self._opened().stamp(occurred_at)
+        return await self._change(lambda register: register.take_back(number, lines, sale, stamp))
+
+    async def void(self, number: ReceiptNumber) -> None:
+        """Record that a receipt never happened. This waits only for the till's disk.
+
+        Its booked units are corrected, even after a restore, and its number stays used. If the
+        servers refuse the correction, the receipt waits for a person.
+
+        Raises:
+            NotFound: The journal has no such receipt.
+        """
+        await self._change(lambda register: register.void(number))
 
     async def sync(self) -> bool:
         """Book all that can be booked now, and return whether the inventory has every receipt.
 
-        In an outage, this returns False after the client's timeout, and `unbooked` says why.
+        True means that the inventory has confirmed this during the call. After one timeout of the
+        client without progress, this returns False, and `unbooked` says why.
         """
         bookkeeper = self._opened().bookkeeper
-        async with self._booking:
-            await bookkeeper.run()
-        return await self._call(Register.is_settled)
+        called_s = now_s()
+        while bookkeeper.patience_s(called_s) != 0:
+            with anyio.move_on_after(TURN_S) as waiting:
+                await self._booking.acquire()
+            if not waiting.cancelled_caught:
+                try:
+                    return await bookkeeper.sync(called_s)
+                finally:
+                    self._booking.release()
+        return False
 
     async def unbooked(self) -> list[UnbookedReceipt]:
         """Return the open receipts, oldest first, without contacting a server."""
-        return await self._call(Register.unbooked)
+        now = self._opened().stamp()
+        return await self._call(lambda register: register.unbooked(now))
 
     async def dismiss(self, number: ReceiptNumber) -> None:
-        """Stop booking a receipt, even after a restore, and release its claims.
+        """Give up the lines that `unbooked` lists for a receipt, or a void that was refused.
 
-        Units that are already booked stay booked.
+        Booked units stay booked. If a restore loses them, they wait for a person.
+
+        Dismissing a fully booked receipt keeps it from being booked again after a restore. If some
+        of its units are still short, those are taken back instead, as if they were unbooked.
 
         Raises:
             NotFound: The journal has no such receipt.
@@ -142,7 +212,8 @@ class Till:
         """Confirm that the inventory lacks a receipt's open lines, where the till cannot tell.
 
         A return that waits for its sale is booked without that sale instead. A sale that the
-        servers have rejected, for example because of a limit, is sent again.
+        servers have rejected, for example because of a limit, is sent again. A receipt that
+        waits because of a wrong clock is dated after the count.
 
         Raises:
             NotFound: The journal has no such receipt.

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TypeVar, TypeVarTuple
 
-from attrs import frozen
+from attrs import define
 
 from distinv.api.backend import Backend
+from distinv.api.history.counts import LatestCount, latest_counts
+from distinv.api.history.features import Feature, supports
 from distinv.api.till_references import reference_of
 from distinv.till.clock import TillClock
 from distinv.till.journal import Journal
@@ -20,13 +22,24 @@ Arguments = TypeVarTuple("Arguments")
 LOGGER = logging.getLogger("distinv.till")
 
 
-@frozen
+@define
 class Context:
     backend: Backend
     name: str
     location: str
     journal: Journal
     clock: TillClock
+    was_refused_as_too_new: bool = False
+    """Whether `happened` has just been refused. One upgraded server is not enough for it."""
+
+    @property
+    def has_shortfalls(self) -> bool:
+        """Whether the servers accept movements that have happened, as far as the till knows."""
+        return not self.was_refused_as_too_new and supports(self.backend, Feature.SHORTFALLS)
+
+    async def latest_counts(self, skus: Iterable[str]) -> list[LatestCount]:
+        counts = await latest_counts(self.backend, [(sku, self.location) for sku in skus])
+        return list((counts or {}).values())
 
     def reference(self, number: str) -> str:
         return reference_of(self.name, number)

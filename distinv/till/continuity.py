@@ -30,6 +30,11 @@ async def last_mark(backend: Backend) -> Mark:
     return _end_of(await backend.query(query_builders.history(None, 1)))
 
 
+async def has_last_step(context: Context) -> bool:
+    """Return whether the servers show the till's last position, and so all its progress."""
+    return await _look_for(context.backend, context.journal.position.last) is _Finding.PRESENT
+
+
 async def follow_history(context: Context, *, is_first_contact: bool) -> None:
     """Adopt the servers' history, and reopen the receipts that it may have lost."""
     journal = context.journal

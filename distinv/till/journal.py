@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from distinv.errors import NotFound
+from distinv.till.clock import set_by_us
 from distinv.till.journal_file import JournalError, JournalFile
 from distinv.till.records import (
     UNKNOWN_INVENTORY,
@@ -112,12 +113,27 @@ class Journal:
             if entry is None:
                 raise NotFound(f"This till's journal has no receipt with the number {number!r}.")
             progress = change(entry)
+            if progress == entry.progress:
+                return
             with self.file.transaction(synced=True) as database:
                 database.execute(
                     "UPDATE receipts SET state = 'due', progress = ?, revision = revision + 1 "
                     "WHERE id = ?",
                     (_json(progress), entry.id),
                 )
+
+    def note_clock_setting(self, now: Stamp, last_step_us: int) -> None:
+        """Tell the undated receipts that the clock was set, because a reboot would hide that."""
+        with self.file.transaction(synced=True) as database:
+            query = "SELECT id, stamp FROM receipts WHERE state = 'new'"
+            for id, text in database.execute(query).fetchall():
+                stamp = self._decode(text, Stamp)
+                step_us = set_by_us(stamp, now)
+                if step_us is None:  # The clock may have been just as wrong in an earlier run.
+                    step_us = stamp.set_by_us or last_step_us
+                if step_us != stamp.set_by_us:
+                    text = _json(msgspec.structs.replace(stamp, set_by_us=step_us))
+                    database.execute("UPDATE receipts SET stamp = ? WHERE id = ?", (text, id))
 
     def prune(self, before_us: int) -> bool:
         """Delete some receipts that were closed before a time. Return whether more may be left."""

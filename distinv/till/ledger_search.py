@@ -8,7 +8,6 @@ Invariant: unless the search has ended without a match, each receipt is looked u
 from __future__ import annotations
 
 from datetime import datetime
-from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -17,6 +16,7 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.history.reading import archived_to
 from distinv.model import Cursor, LedgerEntry
+from distinv.till import claims
 from distinv.till.context import LOGGER, Context
 from distinv.till.records import KEPT_US, NOTE_PREFIX
 
@@ -46,7 +46,8 @@ class LedgerSearch:
         if searched_to is None:
             return
         if not self.has_begun:
-            self._claims = await self._own_claims()
+            waiting = await claims.waiting_at_till(self._context)
+            self._claims = [_Found(claim.reference or "", claim.created_at) for claim in waiting]
         backend = self._context.backend
         since = max(searched_to, await archived_to(backend)) + 1
         for _ in range(_PAGES_AT_ONCE):
@@ -66,15 +67,6 @@ class LedgerSearch:
                 await self._finish([each for each in (lacked, claim) if each is not None])
                 return
             self._cursor = page.next
-
-    async def _own_claims(self) -> list[_Found]:
-        """Return the till's claims, newest first. A receipt may have no other trace."""
-        listing = partial(query_builders.list_reservations, "waiting")
-        claims = []
-        async for claim in paging.rows(self._context.backend, listing):
-            if claim.reference and claim.reference.startswith(self._prefix):
-                claims.append(_Found(claim.reference, claim.created_at))
-        return claims[::-1]
 
     def _own(self, entries: tuple[LedgerEntry, ...]) -> list[_Found]:
         own = []

@@ -40,6 +40,8 @@ class Sale(_Record, frozen=True):
 
 
 NOTE_PREFIX = "till receipt "
+VOID_NOTE = "voided at the till"
+DISMISSAL_NOTE = "dismissed at the till"
 
 
 class Stamp(_Record, frozen=True):
@@ -51,14 +53,30 @@ class Stamp(_Record, frozen=True):
     """Whether the offset was measured since the clock was last started or set."""
     contact_us: int = 0
     """The servers' time at the last contact."""
+    run: str = ""
+    """The id of the machine's boot if it has one, or else of the `Till`. Release 0.7 had none."""
+    booted_us: int | None = None
+    """The clock's reading minus the uptime. Within a run, only setting the clock changes it."""
+    set_by_us: int = 0
+    """How far the clock was set forward later."""
+    stated_us: int | None = None
+    """The `occurred_at` of a receipt."""
 
     @property
     def time_us(self) -> int:
         return max(self.contact_us, self.local_us + self.offset_us)
 
 
+class Period(_Record, frozen=True):
+    earliest_us: int
+    latest_us: int
+
+    def nearest(self, time_us: int) -> int:
+        return min(max(time_us, self.earliest_us), self.latest_us)
+
+
 class Movement(_Record, frozen=True):
-    """Units of a receipt that one command has booked without a claim."""
+    """Units of a receipt that one command has booked or corrected."""
 
     seq: int
     units: dict[str, int]
@@ -67,7 +85,7 @@ class Movement(_Record, frozen=True):
 
 
 class Claim(_Record, frozen=True):
-    """A backorder for units that are sold, but not in the books."""
+    """A backorder of release 0.7; see `claims`."""
 
     id: int
     seq: int
@@ -82,6 +100,10 @@ class Trace(_Record, frozen=True):
 
     movements: tuple[Movement, ...] = ()
     claims: tuple[Claim, ...] = ()
+    fulfillments: tuple[Movement, ...] = ()
+    """The commands behind `Claim.fulfilled`, as far as the ledger shows them."""
+    corrections: tuple[Movement, ...] = ()
+    """Corrected units still count as `booked`. The undo of a correction has negative units."""
 
     @property
     def booked(self) -> Units:
@@ -92,10 +114,16 @@ class Trace(_Record, frozen=True):
     def claimed(self) -> Units:
         return total(claim.open for claim in self.claims)
 
+    @property
+    def corrected(self) -> Units:
+        return +total(correction.units for correction in self.corrections)
+
     def up_to(self, seq: int) -> Trace:
         return Trace(
             tuple(movement for movement in self.movements if movement.seq <= seq),
             tuple(claim for claim in self.claims if claim.seq <= seq),
+            tuple(movement for movement in self.fulfillments if movement.seq <= seq),
+            tuple(movement for movement in self.corrections if movement.seq <= seq),
         )
 
     def next_key(self, reference: str) -> str:
@@ -103,6 +131,10 @@ class Trace(_Record, frozen=True):
         last_seq = max((each.seq for each in self.movements if each.is_own), default=0)
         last_claim = max((claim.id for claim in self.claims), default=0)
         return f"{reference[:100]}#{fingerprint(reference, last_seq, last_claim)}"
+
+    def next_correction_key(self, reference: str) -> str:
+        last_seq = max((each.seq for each in self.corrections if each.is_own), default=0)
+        return f"{reference[:100]}#{fingerprint(reference, last_seq, 'correction')}"
 
 
 class Wait(_Record, frozen=True):
@@ -122,9 +154,26 @@ class Progress(_Record, frozen=True):
     rejection: Wait | None = None
     doubt: str = ""
     """The reason why the trace may be incomplete. Only a person can remove it."""
+    period: Period | None = None
+    """The times that are possible, if `time_us` is only an estimate."""
+    asks_for_time: bool = False
+    """Whether lines wait because of a count within the `period`."""
     is_dismissed: bool = False
+    is_void: bool = False
+    kept: dict[str, int] = {}
+    """The units of a dismissed receipt that must not get lost in a restore."""
+    corrects_rest: bool = False
+    """Whether all other booked units are to be corrected."""
+    may_be_short: bool = False
+    """Whether `kept` and `corrects_rest` still depend on what the servers say."""
+    watched_until_us: int | None = None
     ignores_original: bool = False
     """Whether a person has decided to book a return without its sale."""
+
+    @property
+    def is_final(self) -> bool:
+        """Whether a person has decided that no further units are to be booked."""
+        return self.is_dismissed or self.is_void
 
 
 class State(StrEnum):
@@ -133,6 +182,8 @@ class State(StrEnum):
     DUE = "due"
     """A restore or a person's decision has outdated the progress."""
     WAITING = "waiting"
+    WATCHED = "watched"
+    """The receipt is void, but a command that books it may still be on its way."""
     CLOSED = "closed"
 
 
@@ -152,8 +203,30 @@ class Entry(_Record, frozen=True):
     revision: int
 
     @property
+    def known_trace(self) -> Trace:
+        return self.progress.trace.up_to(self.checked_seq)
+
+    @property
     def missing(self) -> Units:
-        return Counter(self.sale.lines) - self.progress.trace.up_to(self.checked_seq).booked
+        """The units to book."""
+        wanted = self.progress.kept if self.progress.is_final else self.sale.lines
+        return Counter(wanted) - self.known_trace.booked
+
+    @property
+    def excess(self) -> Units:
+        """The units to correct."""
+        if not self.progress.corrects_rest:
+            return Counter()
+        trace = self.known_trace
+        if self.progress.is_void:
+            return trace.booked - trace.corrected
+        taken_back = total(each.units for each in trace.corrections if each.is_own)
+        uncorrected = trace.booked - trace.corrected
+        return (trace.booked - Counter(self.progress.kept) - taken_back) & uncorrected
+
+    @property
+    def needs_original(self) -> bool:
+        return self.sale.original is not None and not self.progress.ignores_original
 
 
 class Mark(_Record, frozen=True):

@@ -11,11 +11,13 @@ from uuid import UUID
 from attrs import field, frozen
 from msgspec.structs import replace
 
+from distinv._util.pickles import load_older_pickles
 from distinv._util.settings import check_type, checked_path
-from distinv.api.arguments import exact_int, rows_of, text, text_id
+from distinv.api.arguments import exact_int, rows_of, text, text_id, time_us_of
 from distinv.api.backend import Backend
 from distinv.errors import HistoryMismatch, InvalidRequest, TooManyLines
 from distinv.inventory.protocol.rules import (
+    GRACE_US,
     LIMITS,
     check_location,
     check_quantity,
@@ -23,18 +25,21 @@ from distinv.inventory.protocol.rules import (
     is_text,
 )
 from distinv.model import Lines, datetime_of
+from distinv.till import decisions
 from distinv.till.booking import RETRY_US, warn_of_late_retry
 from distinv.till.bookkeeper import Bookkeeper
-from distinv.till.clock import TillClock
+from distinv.till.clock import TillClock, date
 from distinv.till.context import LOGGER, Context
 from distinv.till.journal import Journal
 from distinv.till.journal_file import JournalFile, Owner
-from distinv.till.records import Entry, Progress, Sale, State, Wait, WaitsFor
+from distinv.till.records import Entry, Sale, Stamp, State, Wait, WaitsFor
 
 ReceiptNumber: TypeAlias = str | int | UUID
 
 CLOSE_S = 2.0
 """The time that closing gives a connected till to book its last receipts."""
+TURN_S = 0.05
+"""How often a `sync` that waits for the background work checks whether to give up."""
 _NAME_CHARS = 100
 _NUMBER_CHARS = 128
 _PAGE_RECEIPTS = 100
@@ -47,17 +52,19 @@ class UnbookedReceipt:
     number: str
     """The receipt's number, as text."""
     reference: str
-    """The reference of its ledger entries and claims."""
+    """The reference of its ledger entries."""
     at: datetime
     """The time of the sale or return, corrected for the known error of the till's clock."""
     is_return: bool
     """Whether the receipt is from `take_back`."""
     lines: Mapping[str, int] = field(hash=False)
-    """The units that are not booked, by SKU."""
+    """The units that are not booked, by SKU. For a void, those that may still be booked."""
     waits_for: WaitsFor
     """One of `servers`, `time`, `stock`, `catalog`, `sale` and `person`."""
     reason: str
     """An explanation for people, which says what to do."""
+    is_void: bool = field(default=False, kw_only=True)
+    """Whether the `lines` are to be taken out of the books again."""
 
 
 @frozen
@@ -114,20 +121,31 @@ class Register:
             self.file.close()
             raise
 
-    def sell(self, number: ReceiptNumber, lines: Lines) -> str:
-        return self._record(_text_of(number), Sale(self._units_of(lines)))
+    def stamp(self, occurred_at: datetime | None = None) -> Stamp:
+        """Read the clock. Unlike the other methods, this does not block."""
+        stamp = self._clock.stamp()
+        if occurred_at is None:
+            return stamp
+        stated_us = time_us_of(occurred_at)
+        if stated_us < 0 or (stamp.is_measured and stated_us > stamp.time_us + GRACE_US):
+            raise InvalidRequest(f"occurred_at must lie between 1970 and now, not {occurred_at}.")
+        return replace(stamp, stated_us=stated_us)
 
-    def take_back(self, number: ReceiptNumber, lines: Lines, sale: str | UUID | None) -> str:
+    def sell(self, number: ReceiptNumber, lines: Lines, stamp: Stamp) -> str:
+        return self._record(_text_of(number), Sale(self._units_of(lines)), stamp)
+
+    def take_back(
+        self, number: ReceiptNumber, lines: Lines, sale: str | UUID | None, stamp: Stamp
+    ) -> str:
         original = text_id(sale)
         if original is not None and not is_text(original, LIMITS.reference_chars, 1):
             raise InvalidRequest(
                 f"sale must be the reference that `sell` returned, not {sale!r:.60}."
             )
         returned = Sale(self._units_of(lines), is_return=True, original=original)
-        return self._record(_text_of(number), returned)
+        return self._record(_text_of(number), returned, stamp)
 
-    def _record(self, number: str, sale: Sale) -> str:
-        stamp = self._clock.stamp()
+    def _record(self, number: str, sale: Sale, stamp: Stamp) -> str:
         reference = self._context.reference(number)
         known = self._journal.add(number, sale, stamp)
         if known is None:
@@ -137,7 +155,9 @@ class Register:
                 f"This till already has another receipt with the number {number!r}. Numbers must "
                 "never repeat; if yours start again, put the date before them."
             )
-        if abs(stamp.local_us - known.stamp.local_us) > RETRY_US:
+        if known.progress.is_void:
+            LOGGER.warning("the receipt %r stays void; a new sale needs a new number", reference)
+        elif abs((stamp.stated_us or stamp.time_us) - date(known, stamp).time_us) > RETRY_US:
             warn_of_late_retry(reference)
         return reference
 
@@ -160,14 +180,16 @@ class Register:
         check_quantity(max(units.values()))
         return units
 
+    def void(self, number: ReceiptNumber) -> None:
+        self._journal.decide(_text_of(number), decisions.void)
+        LOGGER.info("the receipt %r is void", self._context.reference(_text_of(number)))
+
     def dismiss(self, number: ReceiptNumber) -> None:
-        self._journal.decide(
-            _text_of(number), lambda entry: replace(entry.progress, is_dismissed=True)
-        )
+        self._journal.decide(_text_of(number), decisions.dismiss)
         LOGGER.info("the receipt %r is dismissed", self._context.reference(_text_of(number)))
 
     def book_anyway(self, number: ReceiptNumber) -> None:
-        self._journal.decide(_text_of(number), _with_approval)
+        self._journal.decide(_text_of(number), decisions.book_anyway)
 
     def has_unsent(self) -> bool:
         """Return whether a connected till has work that it could finish at once."""
@@ -175,28 +197,25 @@ class Register:
             return False
         return any(self._journal.page(state, 0, 1) for state in (State.NEW, State.DUE))
 
-    def is_settled(self) -> bool:
-        has_open = bool(self._journal.open_page(0, 1))
-        return self.bookkeeper.obstacle is None and not has_open
-
-    def unbooked(self) -> list[UnbookedReceipt]:
+    def unbooked(self, now: Stamp) -> list[UnbookedReceipt]:
         receipts = []
         after_id = 0
         while page := self._journal.open_page(after_id, _PAGE_RECEIPTS):
-            receipts += [self._describe(each) for each in page if not each.progress.is_dismissed]
+            receipts += [self._describe(entry, now) for entry in page if _is_listed(entry)]
             after_id = page[-1].id
         return receipts
 
-    def _describe(self, entry: Entry) -> UnbookedReceipt:
+    def _describe(self, entry: Entry, now: Stamp) -> UnbookedReceipt:
         wait = self._wait_of(entry)
         return UnbookedReceipt(
             number=entry.number,
             reference=self._context.reference(entry.number),
-            at=datetime_of(self._clock.time_of(entry)),
+            at=datetime_of(date(entry, now).time_us),
             is_return=entry.sale.is_return,
-            lines=dict(entry.missing),
+            lines=dict(_open_lines(entry)),
             waits_for=wait.waits_for,
             reason=wait.reason,
+            is_void=entry.progress.is_void or bool(entry.excess),
         )
 
     def _wait_of(self, entry: Entry) -> Wait:
@@ -210,17 +229,14 @@ class Register:
         return Wait("servers", "The servers have not confirmed the receipt yet.")
 
 
-def _with_approval(entry: Entry) -> Progress:
-    progress = entry.progress
-    if entry.state is State.WAITING and progress.doubt:
-        return replace(progress, doubt="")
-    if entry.state is State.WAITING and entry.sale.original is not None:
-        return replace(progress, ignores_original=True, rejection=None)
-    if entry.state is State.WAITING and progress.rejection is not None:
-        return replace(progress, rejection=None)
-    raise InvalidRequest(
-        f"The receipt {entry.number!r} needs no approval. See `unbooked` for what it waits for."
-    )
+def _is_listed(entry: Entry) -> bool:
+    return not entry.progress.is_final or bool(_open_lines(entry))
+
+
+def _open_lines(entry: Entry) -> Mapping[str, int]:
+    if entry.progress.is_void and entry.state is State.WAITING:
+        return entry.excess or entry.sale.lines
+    return entry.excess or entry.missing
 
 
 def _text_of(number: ReceiptNumber) -> str:
@@ -232,3 +248,6 @@ def _text_of(number: ReceiptNumber) -> str:
             f"A receipt's number must be an int, a UUID or 1 to {_NUMBER_CHARS} characters."
         )
     return str(value)
+
+
+load_older_pickles(globals())

@@ -37,7 +37,7 @@ from distinv.runtime.download import download_backup
 from distinv.testing.processes import ServerProcesses
 
 CATCH_UP_S = 600
-"""Time for a till to book its receipts, some of which may wait for five minutes."""
+"""Time for a till to book its receipts."""
 
 
 async def worst_day(options: argparse.Namespace, log: Log) -> Report:
@@ -112,7 +112,7 @@ async def restore(servers: ServerProcesses, backup: Path) -> None:
 async def close_the_books(shop: Shop, servers: ServerProcesses, log: Log) -> Report:
     problems = []
     for till in shop.tills:
-        problems += await wait_for_receipts(till, log)
+        problems += await wait_for_receipts(till)
     await shop.reconcile()
     log(
         "18:00 The tills took {till_sales:,} sales and {returns:,} returns, and refused none.\n"
@@ -131,17 +131,12 @@ async def close_the_books(shop: Shop, servers: ServerProcesses, log: Log) -> Rep
     return describe(statuses, digest.value, problems + wrong) | shop.counts
 
 
-async def wait_for_receipts(till: Program, log: Log) -> list[str]:
+async def wait_for_receipts(till: Program) -> list[str]:
     """Wait until a till has booked all receipts, or return the reasons why it cannot."""
     deadline = anyio.current_time() + CATCH_UP_S
-    has_explained = False
     while waits := await till.ask("catch_up"):
-        can_pass = "time" in waits or "servers" in waits
-        if not can_pass or anyio.current_time() > deadline:
+        if "servers" not in waits or anyio.current_time() > deadline:
             return [f"{till.name} has unbooked receipts: {reason}" for reason in waits.values()]
-        if "time" in waits and not has_explained:
-            log(f"      Waiting for {till.name}: late receipts are booked once five minutes old.")
-            has_explained = True
         await anyio.sleep(1)
     return []
 
@@ -151,7 +146,7 @@ async def differences(office: InventoryClient, shelf: Counter[str]) -> list[str]
     on_hand: Counter[str] = Counter()
     promised: Counter[str] = Counter()
     async for level in office.iter_levels():
-        on_hand[level.sku] += level.on_hand
+        on_hand[level.sku] += level.on_hand - level.shortfall
         promised[level.sku] += level.reserved + level.waiting
     return [
         f"{sku}: {shelf[sku]} on the shelf, {on_hand[sku]} in the books, {promised[sku]} promised"

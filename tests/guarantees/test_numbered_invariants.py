@@ -70,35 +70,41 @@ distinv/wire/passing_over.py
     server/test_namesakes.py::test_whoever_has_used_a_cluster_stays_with_it
 
 distinv/till/booking.py
- 1. Booked and claimed units never exceed a receipt's lines.
+ 1. Booked units never exceed a receipt's lines.
     till/test_till_booking.py::test_command_with_an_unknown_outcome_takes_effect_once
  2. Units are added only to a complete trace.
     till/test_till_booking.py::test_receipt_is_not_booked_again_after_its_key_has_expired
     till/test_till_past.py::test_older_journal_does_not_book_an_archived_receipt_again
     till/test_till_past.py::test_new_inventory_gets_only_new_and_approved_receipts
- 3. A movement has the time of its receipt, and waits until the servers honor that time.
+ 3. A movement has the time of its receipt, or a person is asked.
+    till/test_till_clock.py::test_person_decides_if_a_reboot_hides_whether_a_count_came_first
     till/test_till_booking.py::test_sale_before_a_count_is_not_subtracted_again
- 4. A rejected command is not sent again until its situation has changed.
+ 4. A rejected command is not sent again until its plan has changed.
     till/test_till_booking.py::test_waiting_receipts_add_nothing_to_the_log
+ 5. A void receipt is not sent, and its booked units are corrected.
+    till/test_till_decisions.py::test_void_survives_a_restore_to_any_point
+    till/test_till_decisions.py::test_void_corrects_a_sale_that_was_still_on_its_way
+ 6. A dismissed receipt is sent only with approval.
+    till/test_till_decisions.py::test_kept_part_of_a_dismissed_receipt_waits_after_a_restore
 
-distinv/api/checkout/settlement.py
+distinv/checkout/settlement.py
  1. A command takes effect only if the order is as it was read.
-    inventory/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket
+    checkout/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket
  2. Every `reserve` changes the versions.
-    inventory/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
+    checkout/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
  3. The reconciler reads before it asks.
-    inventory/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
+    checkout/test_checkout.py::test_reserve_makes_the_reconciler_discard_an_earlier_answer
  4. Wanted units are never released in between.
-    inventory/test_checkout.py::test_reserve_keeps_its_units_from_backorders_and_safety_stock
+    checkout/test_checkout.py::test_reserve_keeps_its_units_from_backorders_and_safety_stock
  5. The reference names the owner.
-    inventory/test_checkout.py::test_checkout_leaves_other_reservations_alone
+    checkout/test_checkout.py::test_checkout_leaves_other_reservations_alone
  6. Shipped units are recorded in open reservations.
-    inventory/test_checkout_states.py::test_reopened_order_remembers_its_archived_parcel
-    inventory/test_checkout.py::test_parcels_of_two_carts_survive_an_archive
+    checkout/test_checkout_states.py::test_reopened_order_remembers_its_archived_parcel
+    checkout/test_checkout.py::test_parcels_of_two_carts_survive_an_archive
  7. Undone units are booked again only after the shop has moved on.
-    inventory/test_checkout_states.py::test_old_answer_does_not_cancel_a_correction
+    checkout/test_checkout_states.py::test_old_answer_does_not_cancel_a_correction
  8. An unknown order is shipped only if the stock cannot reflect it.
-    inventory/test_checkout_states.py::test_archived_parcel_is_not_shipped_again
+    checkout/test_checkout_states.py::test_archived_parcel_is_not_shipped_again
 
 distinv/client/short_reads.py
  1. A read keeps its id on the link, and no answer completes another read.

@@ -6,7 +6,7 @@ import shutil
 
 from msgspec.structs import replace
 
-from distinv import InventoryStore, OutcomeUnknown, Unavailable, calls
+from distinv import InventoryStore, OutcomeUnknown, Unavailable, VersionMismatch, calls
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.errors import Refused
@@ -50,6 +50,8 @@ class Connection(Backend):
 
     async def send(self, call, timeout):
         fault = self._begin(is_command=True)
+        if not self.shop.is_upgraded and any(each.about.has_happened for each in call.operations):
+            raise VersionMismatch("One server is too old.")
         if fault is None:
             return await backend_of(self.shop.store).send(call, timeout)
         if fault.startswith("delayed"):
@@ -125,6 +127,7 @@ class Shop:
         self.desks = []
         self.files = 0
         self.cluster_id = 0
+        self.is_upgraded = True
         self.store = InventoryStore(clock=lambda: self.now_us)
 
     def close(self):
@@ -151,6 +154,10 @@ class Shop:
 
     def on_hand(self, sku="MUG"):
         return self.store.level(sku).on_hand
+
+    def net(self, sku="MUG"):
+        level = self.store.level(sku)
+        return level.on_hand - level.shortfall
 
     def count(self, sku, units, at=None):
         self.store.set_on_hand(sku, units, reason="count", force=True, occurred_at=at)

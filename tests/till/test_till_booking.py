@@ -33,15 +33,14 @@ def test_no_line_waits_for_another(shop, till):
     sold_at = shop.now
     sale = till.sell(1, {"MUG": 12, "VASE": 1, "NEW": 1, "OLD": 2})
     assert not till.sync()
-    assert till.waiting() == {"1": ("stock", {"MUG": 2, "VASE": 1, "NEW": 1, "OLD": 1})}
+    assert till.waiting() == {"1": ("catalog", {"NEW": 1})}
     assert "'NEW': unknown item" in till.unbooked()[0].reason
     shop.wait(HOUR)
     shop.stock(VASE=5, NEW=5)
     assert shop.store.available("VASE") == 4
     shop.count("OLD", 0)
-    till.sync()
-    assert till.waiting() == {"1": ("stock", {"MUG": 2})}
-    assert [shop.on_hand(sku) for sku in ("MUG", "VASE", "NEW", "OLD")] == [0, 4, 4, 0]
+    assert till.sync()
+    assert [shop.net(sku) for sku in ("MUG", "VASE", "NEW", "OLD")] == [-2, 4, 4, 0]
     assert times(shop, sale) == {sold_at}
 
 
@@ -83,7 +82,9 @@ def test_receipt_is_not_booked_again_after_its_key_has_expired(shop, till, resta
 
 
 @pytest.mark.parametrize("age", [2, 2 * MINUTE, HOUR])
-def test_sale_before_a_count_is_not_subtracted_again(shop, till, age):
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_sale_before_a_count_is_not_subtracted_again(shop, till, age, is_upgraded):
+    shop.is_upgraded = is_upgraded
     till.sell(1, {"MUG": 3})
     shop.wait(1)
     shop.count("MUG", 7)
@@ -94,13 +95,15 @@ def test_sale_before_a_count_is_not_subtracted_again(shop, till, age):
     assert (shop.on_hand(), shop.store.available("MUG")) == (7, 7)
 
 
-def test_delayed_sale_allows_for_a_count_that_is_entered_later(shop, till):
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_delayed_sale_allows_for_a_count_that_is_entered_later(shop, till, is_upgraded):
+    shop.is_upgraded = is_upgraded
     till.sell(1, {"MUG": 3})
     shop.wait(MINUTE)
     counted_at = shop.now
     shop.wait(MINUTE)
     till.sync()
-    assert (till.waiting(), shop.store.available("MUG")) == ({"1": ("time", {"MUG": 3})}, 7)
+    assert till.waiting() == ({} if is_upgraded else {"1": ("time", {"MUG": 3})})
     shop.wait(HOUR)
     assert till.sync()
     shop.count("MUG", 7, counted_at)
@@ -131,25 +134,23 @@ def test_till_keeps_the_times_if_its_clock_is_set_when_the_network_returns(shop,
     assert times(shop, sale) == {sold_at}
 
 
-def test_released_claim_is_made_again_until_the_receipt_is_dismissed(shop, till):
-    till.sell(1, {"MUG": 12})
-    till.sync()
-    shop.store.release(next(shop.store.iter_reservations("waiting")))
-    till.sync()
-    assert shop.store.level("MUG").waiting == 2
-    till.dismiss(1)
-    assert till.unbooked() == []
+def test_log_warns_once_when_a_level_becomes_short(till, caplog):
+    for number in range(1, 5):
+        till.sell(number, {"MUG": 6})
     assert till.sync()
-    assert (shop.on_hand(), shop.store.level("MUG").waiting) == (0, 0)
+    assert caplog.text.count("short by") == caplog.text.count("'MUG' short by 2") == 1
 
 
-def test_claim_that_a_job_has_fulfilled_is_not_booked_again(shop, till):
-    till.sell(1, {"VASE": 2})
+def test_short_line_waits_for_the_upgrade_of_the_servers(shop, till):
+    shop.is_upgraded = False
+    till.sell(1, {"MUG": 3, "VASE": 1})
     till.sync()
-    shop.stock(VASE=5)
-    shop.store.fulfill(next(shop.store.iter_reservations("waiting")), reference="job")
+    seq = shop.store.seq
+    till.sync()
+    assert (till.waiting(), shop.net(), shop.store.seq) == ({"1": ("stock", {"VASE": 1})}, 7, seq)
+    shop.is_upgraded = True
     assert till.sync()
-    assert shop.on_hand("VASE") == 3
+    assert shop.net("VASE") == -1
 
 
 def test_huge_receipt_is_booked_despite_shortfalls(shop, till):
@@ -158,10 +159,14 @@ def test_huge_receipt_is_booked_despite_shortfalls(shop, till):
     shop.store.receive(dict.fromkeys(skus, 1))
     till.sell(1, dict.fromkeys(skus, 2))
     till.sync()
-    assert {(level.on_hand, level.waiting) for level in shop.store.levels(skus)} == {(0, 1)}
+    assert {(level.on_hand, level.shortfall) for level in shop.store.levels(skus)} == {(0, 1)}
+    till.void(1)
+    assert till.sync()
+    assert {level.on_hand for level in shop.store.levels(skus)} == {1}
 
 
 def test_sale_waits_for_a_usable_location(shop, till):
+    shop.is_upgraded = False
     other = shop.open_till("till-2", location="york")
     other.sell(1, {"MUG": 1})
     other.sync()
@@ -170,7 +175,7 @@ def test_sale_waits_for_a_usable_location(shop, till):
     shop.store.receive({"MUG": 1}, location="york")
     other.sync()
     assert "not sellable" in other.unbooked()[0].reason
-    shop.store.put_location("york", sellable=True)
+    shop.is_upgraded = True
     assert other.sync()
 
 
@@ -231,9 +236,10 @@ def test_waiting_receipts_add_nothing_to_the_log(shop, till, caplog):
     assert caplog.text.count("waits:") == 2
 
 
-def test_online_receipt_costs_one_request(shop, till):
+@pytest.mark.parametrize("sku", ["MUG", "VASE"])
+def test_online_receipt_costs_one_request(shop, till, sku):
     till.connection.requests = 0
-    till.sell(1, {"MUG": 1})
+    till.sell(1, {sku: 1})
     assert till.sync()
     assert till.connection.requests == 1
 
@@ -256,68 +262,30 @@ def test_receipt_costs_at_most_three_requests_after_an_outage_and_a_restart(shop
     assert requests_for(range(200, 230)) - for_ten <= 3 * 20
 
 
-def test_sale_of_a_missing_item_does_not_read_its_other_receipts(shop, till):
-    def requests_for(number):
-        till.connection.requests = 0
-        till.sell(number, {"VASE": 1})
-        till.sync()
-        return till.connection.requests
-
-    requests = [requests_for(number) for number in range(1, 20)]
-    assert requests[-1] == requests[2]
-
-
 # --- changes that a waiting receipt must notice -----------------------------------------------
 
 
-def test_claim_gets_the_goods_of_an_expired_cart(shop, till):
-    till.sell(1, {"MUG": 1})
-    shop.wait(HOUR)
-    shop.store.reserve({"MUG": 10}, ttl=60)
-    assert not till.sync()
-    shop.wait(2 * MINUTE)
-    assert till.sync()
-
-
-def test_claim_that_is_fulfilled_between_any_two_requests_counts_once(shop, till):
-    for number in range(1, 15):
-        sku = f"ITEM-{number}"
-        shop.store.put_item(sku)
-        till.sell(number, {sku: 2})
-        till.sync()
-        shop.store.receive({sku: 5})
-
-        def fulfill(is_command, moment=till.connection.requests + number):
-            if till.connection.requests == moment:
-                for claim in shop.store.iter_reservations("waiting"):
-                    shop.store.fulfill(claim)
-
-        till.connection.fault = fulfill
-        assert till.sync()
-        assert shop.on_hand(sku) == 3
-
-
 @pytest.mark.parametrize("is_approved", [False, True])
-def test_claim_that_exceeded_a_limit_is_tried_again(shop, is_approved):
+def test_receipt_that_exceeded_a_limit_is_tried_again(shop, is_approved):
     shop.store.close()
-    shop.store = InventoryStore(clock=lambda: shop.now_us, limits=Limits(reservations_max=1))
-    shop.stock(MUG=0, VASE=0)
-    order = shop.store.backorder({"VASE": 1})
+    limits = Limits(quantity_max=10, level_max=10)
+    shop.store = InventoryStore(clock=lambda: shop.now_us, limits=limits)
+    shop.stock(MUG=10)
     till = shop.open_till()
-    till.sell(1, {"MUG": 1})
+    till.take_back(1, {"MUG": 1})
     till.sync()
     assert till.waiting() == {"1": ("person", {"MUG": 1})}
-    shop.store.release(order)
+    shop.store.ship({"MUG": 5})
     if is_approved:
         till.book_anyway(1)
     else:
         till.restart()
     till.sync()
-    assert shop.store.level("MUG").waiting == 1
+    assert shop.net() == 6
 
 
 def test_waiting_receipt_keeps_its_time_when_the_clock_is_corrected(shop):
-    shop.stock(MUG=0)
+    shop.stock(VASE=0)
     till = shop.open_till(ahead=HOUR)
     sold_at = shop.now
     sale = till.sell(1, {"MUG": 1})

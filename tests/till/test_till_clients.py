@@ -5,13 +5,16 @@ from __future__ import annotations
 import time
 from threading import Event
 
+import anyio
 import pytest
 from support.polling import eventually, eventually_blocking
 from support.till_shop import Connection, Remote
 
-from distinv import Till, new_key, sync
+from distinv import ConfigError, Till, new_key, sync
+from distinv.api.backend import Backend
+from distinv.client.backend import ClientBackend
 from distinv.credentials import make_claims
-from distinv.testing import MemoryCluster
+from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 
 
@@ -92,9 +95,56 @@ async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, cap
         assert "'receive'" in waiting.reason
         await till.dismiss(3)
 
+        await till.void(1)
+        await till.void(2)
+        assert not await till.sync()
+        (waiting,) = await till.unbooked()
+        assert (waiting.number, waiting.waits_for, waiting.is_void) == ("2", "person", True)
+        (entry,) = await office.ledger(reference=waiting.reference)
+        await office.reverse(entry.seq)
+        assert await till.sync()
+        level = await office.level("MUG", "york")
+        assert (level.on_hand, level.shortfall) == (0, 0)
+
         await office.revoke_credentials("till-7")
         await till.sell(4, {"MUG": 1})
         assert not await till.sync()
         (waiting,) = await till.unbooked()
         assert "revoked" in waiting.reason
         assert waiting.reason in caplog.text
+
+
+@pytest.mark.anyio
+class TestWithJumpingClock:
+    @pytest.fixture(params=["asyncio", "trio"])
+    def anyio_backend(self, request):
+        return jumping_clock(request.param)
+
+    async def test_receipt_keeps_its_time_and_any_task_closes_the_till(self, tmp_path):
+        async with MemoryCluster(1) as cluster, cluster.client() as inventory:
+            await inventory.put_item("MUG")
+            till = Till(inventory, "till-7", journal=tmp_path / "till.db", background=False)
+            async with anyio.create_task_group() as group:
+                group.start_soon(till.open)
+            await till.sell(1, {"MUG": 3})
+            await anyio.sleep(5)
+            await inventory.set_on_hand("MUG", 7, reason="count", force=True)
+            await anyio.sleep(5)
+            await till.sell(2, {"MUG": 1})
+            assert await till.sync()
+            assert await inventory.available("MUG") == 6
+            await till.aclose()
+            await till.aclose()
+            with pytest.raises(ConfigError, match="closed"):
+                await till.sync()
+
+    async def test_sync_shares_its_timeout_with_the_background_work(self, tmp_path, monkeypatch):
+        # The clock would jump while a thread writes to the disk.
+        monkeypatch.setattr(ClientBackend, "run_blocking", Backend.run_blocking)
+        async with MemoryCluster(1) as cluster, cluster.client(timeout=4) as inventory:
+            await cluster.crash(await cluster.leader())
+            async with Till(inventory, "till-7", journal=tmp_path / "till.db") as till:
+                await anyio.sleep(1)
+                await till.sell(1, {"MUG": 1})
+                with anyio.fail_after(4.5):
+                    assert not await till.sync()

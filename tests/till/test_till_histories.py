@@ -1,13 +1,16 @@
 """Random histories of two tills and a checkout, compared with a model of the shelf.
 
 The model knows only what really moved, and when. Once the paperwork is in, the levels, the ledger
-and the report by event date must equal it. The histories avoid the one stated exception, in which
-a count overtakes a sale that is on its way.
+and the report by event date must equal it.
+
+Bags are in the catalog, but are never received or counted. Gift cards are not in the catalog.
+Set `DISTINV_TILL_SEEDS=1000:2000` for other seeds.
 """
 
 from __future__ import annotations
 
 import csv
+import os
 import random
 from collections import Counter
 from contextlib import suppress
@@ -24,6 +27,7 @@ from distinv.api.till_references import is_of_till
 from distinv.sync import Checkout
 
 SKUS = ("MUG", "VASE", "NEW")
+SEEDS = range(*map(int, os.environ.get("DISTINV_TILL_SEEDS", "0:300").split(":")))
 PAUSES = (1, 1, 1, 3, 20, 90, 4 * MINUTE, 20 * MINUTE, 5 * HOUR)
 COMMAND_FAULTS = ("killed", "applied", "applied and killed", "delayed", "delayed and killed")
 
@@ -48,10 +52,12 @@ class History:
         self.entered_since_backup = []
         self.archived_entries = []
         self.archived_until = None
-        self.counted_at = shop.now
+        self.paper = {"till-1": [], "till-2": []}
+        self.voids = []
+        self.switched_off = set()
         self.is_flaky = True
         self.numbers = iter(range(1, 10_000))
-        shop.stock(MUG=0, VASE=0)
+        shop.stock(MUG=0, VASE=0, BAG=0)
         for name in ("till-1", "till-2"):
             ahead = self.chance.choice([0, -10 * MINUTE, 3 * HOUR, -400 * DAY])
             shop.open_till(name, ahead=ahead).connection.fault = self.fault
@@ -70,7 +76,12 @@ class History:
             self.switch_network: 2,
             self.restart: 1,
             self.change_catalog: 1.5,
-            self.touch_claim: 1,
+            self.mistype: 2,
+            self.dismiss_gift_cards: 2,
+            self.take_stock: 1.5,
+            self.fill_cart: 1.5,
+            self.switch_off_or_on: 1,
+            self.replace_till: 0.5,
             self.deliver_delayed: 1.5,
             self.roll_back_journal: 0.7,
             self.close_for_weeks: 0.3,
@@ -108,13 +119,58 @@ class History:
     # --- the tills ----------------------------------------------------------------------------
 
     def desk(self):
-        return self.chance.choice(self.shop.desks)
+        running = [desk for desk in self.shop.desks if desk.name not in self.switched_off]
+        return self.chance.choice(running)
+
+    def ring_up(self, desk, method, lines, **options):
+        number = next(self.numbers)
+        self.paper[desk.name].append((method, number, lines, self.shop.now, options))
+        return getattr(desk, method)(number, lines, **options)
+
+    def mistype(self):
+        """Ring up what never happened, and notice it only after some other events."""
+        desk = self.desk()
+        method = self.chance.choice(["sell", "sell", "take_back"])
+        reference = self.ring_up(desk, method, Counter(self.chance.choices([*SKUS, "BAG"], k=20)))
+        events = [partial(self.sync, desk)] * 3
+        events += [self.count, self.back_up, self.restart, self.sell, self.deliver, self.restore]
+        for event in self.chance.sample(events, self.chance.randint(0, 4)):
+            self.shop.wait(self.chance.choice(PAUSES))
+            event()
+        desk.void(reference.rpartition(":")[2])
+        self.voids.append(reference)
+
+    def dismiss_gift_cards(self):
+        for desk in self.shop.desks:
+            for receipt in desk.unbooked():
+                if receipt.lines == {"GIFT": 1}:
+                    desk.dismiss(receipt.number)
+
+    def switch_off_or_on(self):
+        if self.switched_off:
+            self.switched_off.clear()
+            return
+        desk = self.desk()
+        desk.restart()
+        self.switched_off.add(desk.name)
+        self.shop.wait(12 * HOUR)
+
+    def replace_till(self):
+        """Lose a journal, and enter its receipts again from paper."""
+        desk = self.desk()
+        self.shop.deliver_delayed()
+        desk.restart(b"")
+        for method, number, lines, at, options in self.paper[desk.name]:
+            if getattr(desk, method)(number, lines, occurred_at=at, **options) in self.voids:
+                desk.void(number)
 
     def sell(self):
         desk = self.desk()
         if lines := self.some_of(self.shelf()):
-            reference = desk.sell(next(self.numbers), lines)
-            self.move(reference, "sold", lines)
+            bags = +Counter(BAG=self.chance.randint(0, 1))
+            gift_cards = +Counter(GIFT=self.chance.choice([0, 0, 0, 1]))
+            reference = self.ring_up(desk, "sell", lines + bags + gift_cards)
+            self.move(reference, "sold", lines + bags)
             self.returnable[reference] = Counter(lines)
             if self.chance.random() < 0.2:
                 self.shop.wait(1)
@@ -130,7 +186,7 @@ class History:
         if lines := self.some_of(self.returnable[sale]):
             self.returnable[sale] -= lines
             shown = sale if self.chance.random() < 0.8 else None
-            self.move(desk.take_back(next(self.numbers), lines, sale=shown), "returned", lines)
+            self.move(self.ring_up(desk, "take_back", lines, sale=shown), "returned", lines)
             self.sync(desk)
 
     def fault(self, is_command):
@@ -158,8 +214,7 @@ class History:
         self.is_flaky = was_flaky
 
     def deliver_delayed(self):
-        if self.shop.now - self.counted_at > timedelta(minutes=5):
-            self.shop.deliver_delayed()
+        self.shop.deliver_delayed()
 
     def switch_network(self):
         self.desk().connection.is_up = self.chance.random() < 0.6
@@ -195,6 +250,10 @@ class History:
                 self.checkout().reserve(number, lines)
                 self.orders[number] = lines
 
+    def fill_cart(self):
+        with suppress(Refused):
+            self.shop.store.reserve({self.chance.choice(SKUS): 2}, ttl=30 * MINUTE)
+
     def finish_order(self):
         if not self.orders:
             return
@@ -222,16 +281,14 @@ class History:
     def count(self):
         sku = self.chance.choice(SKUS)
         is_on_paper = self.chance.random() < 0.3
-        if is_on_paper:
-            self.shop.wait(MINUTE)
         units = self.shelf()[sku]
-        self.counted_at = self.shop.now
+        counted_at = self.shop.now
         if is_on_paper:
             self.shop.wait(1)
             self.sync()
             self.shop.wait(HOUR)
         with suppress(Refused):
-            self.shop.count(sku, units, self.counted_at)
+            self.shop.count(sku, units, counted_at)
 
     def enter(self, movement):
         store = self.shop.store
@@ -242,6 +299,7 @@ class History:
                 reference=movement.reference,
                 reason=movement.column,
                 occurred_at=movement.at,
+                happened="BAG" in movement.lines,
             )
         except Refused:
             self.paperwork.append(movement)
@@ -258,11 +316,24 @@ class History:
     def change_catalog(self):
         self.shop.store.put_item(self.chance.choice(SKUS), discontinued=self.chance.random() < 0.3)
 
-    def touch_claim(self):
+    def take_stock(self):
+        """Count what is on the shelf, and enter 0 for the rest of the list."""
         store = self.shop.store
-        if claims := list(store.iter_reservations("waiting")):
-            with suppress(InsufficientStock):
-                self.chance.choice([store.commit, store.release])(self.chance.choice(claims))
+        count = store.open_count()
+        for sku, units in self.shelf().items():
+            with suppress(UnknownItem):
+                store.record_count(count, {sku: units})
+        for level in list(store.iter_uncounted(count)):
+            if level.sku != "BAG":
+                store.record_count(count, {level.sku: 0})
+        try:
+            store.apply_count(count)
+        except Refused:
+            store.discard_count(count)
+            return
+        for level in store.iter_levels():
+            if level.sku != "BAG":
+                assert level.on_hand - level.shortfall == self.shelf()[level.sku]
 
     def entries(self):
         return [*self.archived_entries, *self.shop.store.iter_ledger()]
@@ -270,6 +341,8 @@ class History:
     def archive(self):
         self.shop.wait(HOUR)
         self.shop.deliver_delayed()
+        if any(map(self.standing, self.voids)):  # Nobody can correct an archived entry.
+            return
         self.archived_entries = self.entries()
         self.archived_until = self.shop.now
         self.shop.archive()
@@ -296,15 +369,23 @@ class History:
                 units[entry.sku] += abs(entry.delta)
         return units
 
+    def standing(self, reference):
+        """Return whether the books have uncorrected units of a receipt."""
+        entries = [entry for entry in self.entries() if entry.reference == reference]
+        return sum(entry.delta for entry in entries if entry.kind != "already_counted") != 0
+
     def movement(self, reference):
         return next(each for each in self.movements if each.reference == reference)
 
     def decide(self, desk, receipt):
         """Look a receipt up in the archive, as a person would."""
-        assert self.archived_until is not None, receipt
+        assert self.archived_until is not None or "dismissed" in receipt.reason, receipt
+        if receipt.is_void:
+            desk.dismiss(receipt.number)
+            return
         movement = self.movement(receipt.reference)
         missing = movement.lines - self.booked(receipt.reference)
-        if missing == Counter(receipt.lines):
+        if missing == Counter(receipt.lines) - Counter(GIFT=1):
             desk.book_anyway(receipt.number)
             return
         desk.dismiss(receipt.number)
@@ -321,15 +402,15 @@ class History:
             self.finish_order()
         for sku in SKUS:
             self.shop.store.put_item(sku, discontinued=False)
-        # A sale and its return both wait while the books have nothing to sell.
-        self.enter(self.move("last delivery", "received", Counter(dict.fromkeys(SKUS, 30))))
-        for _ in range(4):
+        self.enter(self.move("last delivery", "received", Counter(dict.fromkeys(SKUS, 1))))
+        for cause in ("person", "person", "sale", "person", "sale", None):
             self.enter_paperwork()
             self.sync_reliably()
             self.sync_reliably()
+            self.dismiss_gift_cards()
             for desk in self.shop.desks:
                 for receipt in desk.unbooked():
-                    if receipt.waits_for in ("person", "sale"):
+                    if receipt.waits_for == cause:
                         self.decide(desk, receipt)
 
     def check_books(self):
@@ -341,6 +422,9 @@ class History:
                 assert self.booked(movement.reference) == movement.lines, movement
         for level in store.levels(SKUS):
             assert level.on_hand == level.available == self.shelf()[level.sku]
+            assert not level.shortfall
+        assert self.shop.net("BAG") == -self.moved("sold")["BAG"]
+        assert not any(map(self.standing, self.voids))
         since = (self.archived_until or self.began) + timedelta(seconds=0.5)
         ends = [each.at + timedelta(seconds=0.5) for each in self.movements if each.at > since]
         self.check_report(since, self.chance.choice(ends))
@@ -355,10 +439,11 @@ class History:
             name: self.moved(name, since, until) for name in ("received", "sold", "returned")
         }
         expected |= {"closing": self.shelf(until), "count_difference": Counter()}
+        expected["closing"]["BAG"] = -self.moved("sold", until=until)["BAG"]
         for column, units in expected.items():
             assert Counter({row["sku"]: int(row[column]) for row in rows}) == units, column
 
 
-@pytest.mark.parametrize("seed", sweep(range(300), default=20))
+@pytest.mark.parametrize("seed", sweep(SEEDS, default=20))
 def test_tills_and_a_checkout_book_what_happened_on_the_shelf(shop, seed):
     History(shop, seed).run()

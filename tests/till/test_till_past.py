@@ -35,7 +35,7 @@ def test_till_books_the_receipts_again_that_a_restore_has_lost(shop, till):
         for _ in range(20):  # The copy reuses the seqs of the lost receipts.
             shop.store.put_item("LAMP")
         till.sync()
-        assert (shop.on_hand(), shop.store.level("VASE").waiting) == (6, 1)
+        assert (shop.on_hand(), shop.store.level("VASE").shortfall) == (6, 1)
 
 
 def test_till_recognizes_a_backup_from_before_its_first_start(shop, till):
@@ -49,14 +49,14 @@ def test_till_recognizes_a_backup_from_before_its_first_start(shop, till):
 
 def test_new_inventory_gets_only_new_and_approved_receipts(shop, till):
     sell(till, 1, MUG=2)
-    sell(till, 2, MUG=1, VASE=1)
+    sell(till, 2, MUG=1, NEW=1)
     shop.replace_store()
-    shop.stock(MUG=7, VASE=5)
+    shop.stock(MUG=7, NEW=5)
     sell(till, 3, MUG=4)
-    assert (till.waiting(), shop.on_hand()) == ({"2": ("person", {"VASE": 1})}, 3)
+    assert (till.waiting(), shop.on_hand()) == ({"2": ("person", {"NEW": 1})}, 3)
     till.book_anyway(2)
     assert till.sync()
-    assert (shop.on_hand(), shop.on_hand("VASE")) == (3, 4)
+    assert (shop.on_hand(), shop.on_hand("NEW")) == (3, 4)
 
 
 @pytest.mark.parametrize("is_used", [False, True])
@@ -202,7 +202,7 @@ def test_archive_is_not_taken_for_a_restore(shop, till, cluster_id):
     assert shop.on_hand() == 9
 
 
-def test_lost_journal_finds_the_claim_of_a_repeated_receipt(shop, till):
+def test_lost_journal_finds_a_repeated_short_sale(shop, till):
     sell(till, 1, VASE=3)
     shop.wait(9 * DAY)
     till.restart(b"")
@@ -280,3 +280,30 @@ def test_new_till_needs_one_request_once_it_has_searched_90_days(shop, till, mon
         till.sell(number, {"MUG": 1})
         assert till.sync()
     assert till.connection.requests == before + 1
+
+
+@pytest.mark.parametrize("sells", [False, True])
+def test_sync_notices_a_restore_under_a_running_till(shop, till, monkeypatch, sells):
+    backup = shop.back_up()
+    till.sell(1, {"MUG": 3})
+    assert till.sync()
+    monkeypatch.setattr(till, "restart", lambda: None)
+    shop.replace_store(backup)
+    if sells:
+        till.sell(2, {"VASE": 1})
+        assert not till.sync()
+    assert till.sync()
+    assert (shop.net(), shop.net("VASE")) == (7, -sells)
+    till.connection.is_up = False
+    assert not till.sync()
+
+
+def test_receipt_from_paper_waits_for_a_person_if_its_time_is_archived(shop, till):
+    sold_at = shop.now
+    sell(till, 1, MUG=2)
+    shop.archive()
+    till.restart(b"")
+    sell(till, 2, MUG=1)
+    till.sell(1, {"MUG": 2}, occurred_at=sold_at)
+    till.sync()
+    assert (till.waiting(), shop.net()) == ({"1": ("person", {"MUG": 2})}, 7)

@@ -21,6 +21,7 @@ class Feature(IntEnum):
     LEDGER_FACTS = Since.LEDGER_FACTS
     """The server explains reversals and counts, and says which past units are in doubt."""
     REVERSALS_QUERY = Since.REVERSALS_QUERY
+    SHORTFALLS = Since.SHORTFALLS
 
 
 def supports(backend: Backend, feature: Feature) -> bool:

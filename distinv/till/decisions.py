@@ -1,0 +1,108 @@
+"""What `void`, `dismiss` and `book_anyway` mean for a receipt. Each returns its new progress."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+
+from msgspec.structs import replace
+
+from distinv.api import paging, query_builders
+from distinv.errors import InvalidRequest, NotFound
+from distinv.till.context import LOGGER, Context
+from distinv.till.records import Entry, Progress, State, total
+
+
+def void(entry: Entry) -> Progress:
+    if entry.progress.is_void:
+        return replace(entry.progress, rejection=None)
+    return replace(
+        entry.progress,
+        is_void=True,
+        is_dismissed=False,
+        may_be_short=False,
+        kept={},
+        corrects_rest=True,
+        rejection=None,
+    )
+
+
+def dismiss(entry: Entry) -> Progress:
+    progress = entry.progress
+    if progress.is_final and entry.state is not State.WAITING and not entry.missing:
+        return progress  # Only what `unbooked` lists can be given up.
+    dismissed = replace(progress, is_dismissed=True, doubt="", rejection=None)
+    booked = entry.known_trace.booked
+    if progress.is_final:
+        return replace(dismissed, kept=dict(Counter(progress.kept) & booked), corrects_rest=False)
+    if entry.missing and booked:
+        return replace(dismissed, kept=dict(booked))
+    return replace(dismissed, may_be_short=True)
+
+
+def book_anyway(entry: Entry) -> Progress:
+    progress = entry.progress
+    if entry.state is State.WAITING:
+        if progress.doubt:
+            return replace(progress, doubt="")
+        if progress.period is not None and progress.asks_for_time:
+            return replace(progress, time_us=progress.period.latest_us, period=None)
+        if entry.sale.original is not None and not progress.is_void:
+            return replace(progress, ignores_original=True, rejection=None)
+        if progress.rejection is not None:
+            return replace(progress, rejection=None)
+    raise InvalidRequest(
+        f"The receipt {entry.number!r} needs no approval. See `unbooked` for what it waits for."
+    )
+
+
+async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -> Progress:
+    """Decide what stays of a receipt that `may_be_short`, now that its trace is up to date."""
+    progress = replace(entry.progress, may_be_short=False)
+    trace = progress.trace
+    if Counter(entry.sale.lines) - trace.booked:
+        return replace(progress, kept=dict(trace.booked))
+    if entry.sale.is_return:
+        return progress
+    # The till may have been stopped after its correction.
+    short = total(correction.units for correction in trace.corrections if correction.is_own)
+    for sku in entry.sale.lines:
+        short[sku] += await _still_short(context, entry, sku, archived_to)
+    if not +short:
+        return progress
+    return replace(progress, kept=dict(trace.booked - short), corrects_rest=True)
+
+
+async def _still_short(context: Context, entry: Entry, sku: str, archived_to: int) -> int:
+    """Return a sale's share of a level's shortfall. The oldest sales are paid off first."""
+    trace = entry.progress.trace
+    own_seqs = [each.seq for each in trace.movements + trace.fulfillments if sku in each.units]
+    try:
+        level = await context.backend.query_fully(query_builders.level(sku, context.location))
+    except NotFound:
+        return 0
+    unexplained = level.shortfall
+    if not unexplained or not own_seqs:
+        return 0
+    since = max(min(own_seqs), archived_to + 1)
+    listing = partial(
+        query_builders.ledger, sku=sku, location=context.location, since=since, newest_first=True
+    )
+    reversed_units: Counter[int] = Counter()
+    share = 0
+    async for line in paging.rows(context.backend, listing):
+        if line.seq > level.version:
+            continue
+        if line.kind == "reverse" and line.reverses:
+            reversed_units[line.reverses] += line.delta
+        if line.kind == "shortfall" and line.delta > 0:
+            units = min(unexplained, max(0, line.delta - reversed_units[line.seq]))
+            unexplained -= units
+            if line.seq in own_seqs:
+                share += units
+        if not unexplained:
+            return share
+    if min(own_seqs) <= archived_to:
+        reference = context.reference(entry.number)
+        LOGGER.warning("the receipt %r is archived, so %r stays short; count it", reference, sku)
+    return share

@@ -1,0 +1,94 @@
+"""Decides what a till can book or correct of a receipt now, and what the rest waits for."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from distinv.api import paging, query_builders
+from distinv.api.query_builders import UnknownNames
+from distinv.till import claims, older_servers, steps
+from distinv.till.context import Context
+from distinv.till.records import Entry, Wait, total
+from distinv.till.steps import Plan
+from distinv.till.traces import read_original
+
+CORRECT_BY_HAND = "Have the office correct the stock, and then call `dismiss`."
+WRONG_CLOCK = Wait(
+    "person",
+    "the till's clock or the stated time was wrong, and the item has been counted. If the receipt "
+    "came after that count, call `book_anyway`, and otherwise `dismiss`.",
+)
+_UNKNOWN_ITEM = Wait("catalog", "unknown item. Add it to the catalog, or call `dismiss`.")
+_NOT_IN_LEDGER = Wait("person", f"the booking to undo is not in the ledger. {CORRECT_BY_HAND}")
+
+
+async def read_catalog(context: Context, entries: Iterable[Entry]) -> UnknownNames:
+    """Look up the till's location, and the items that some receipts still have to book."""
+    skus = sorted({sku for entry in entries for sku in entry.missing})
+    found = UnknownNames((), (), ())
+    for start in range(0, len(skus), paging.PAGE_ROWS - 1):
+        batch = skus[start : start + paging.PAGE_ROWS - 1]
+        names = await context.backend.query(query_builders.unknown(batch, [context.location]))
+        found = UnknownNames(
+            found.skus + names.skus, found.discontinued + names.discontinued, names.locations
+        )
+    return found
+
+
+async def plan_of(context: Context, entry: Entry, catalog: UnknownNames) -> Plan:
+    plan = Plan()
+    if entry.excess:
+        _plan_corrections(plan, entry)
+        return plan
+    if catalog.locations:
+        reason = f"the location {context.location!r} does not exist. Create it."
+        plan.hold(entry.missing, Wait("catalog", reason))
+    plan.hold(sorted(entry.missing.keys() & catalog.skus), _UNKNOWN_ITEM)
+    if period := entry.progress.period:
+        for count in await context.latest_counts(plan.ready(entry.missing)):
+            if period.earliest_us < count.time_us <= period.latest_us:
+                plan.hold([count.sku], WRONG_CLOCK)
+    if not context.has_shortfalls:
+        await older_servers.hold_lines(context, plan, entry, catalog)
+    unclaimed = claims.plan_fulfillment(plan, entry)
+    if entry.progress.doubt:
+        return plan
+    if not entry.sale.is_return:
+        plan.add(steps.purchase(unclaimed, context.location))
+    elif entry.needs_original:
+        await _plan_return(context, plan, entry)
+    else:
+        plan.add(steps.receive(entry.missing, context.location))
+    return plan
+
+
+async def _plan_return(context: Context, plan: Plan, entry: Entry) -> None:
+    movements = entry.progress.trace.movements
+    original = await read_original(context, entry)
+    for seq, sold in sorted(original.items(), reverse=True):
+        left = sold - total(each.units for each in movements if (each.reverses or 0) == seq)
+        units = plan.ready(entry.missing & left)
+        if not seq:
+            plan.add(steps.receive(units, context.location))
+            continue
+        plan.add(steps.take_back(units, context.location, seq))
+        if len(units) > 1:  # One item may be irreversible, for example after a change of unit.
+            for sku in units:
+                plan.add(steps.take_back(Counter({sku: units[sku]}), context.location, seq))
+    reason = (
+        f"the sale {entry.sale.original!r} has too few booked units left to return. "
+        "Unless it is still to be booked, call `book_anyway` or `dismiss`."
+    )
+    plan.hold(entry.missing, Wait("sale", reason))
+
+
+def _plan_corrections(plan: Plan, entry: Entry) -> None:
+    trace = entry.progress.trace
+    for movement in reversed(trace.movements + trace.fulfillments):
+        undone = total(each.units for each in trace.corrections if each.reverses == movement.seq)
+        units = entry.excess & (Counter(movement.units) - undone)
+        if movement.seq:
+            plan.add(steps.correct(units, movement.seq))
+    if not plan.steps:
+        plan.hold(entry.excess, _NOT_IN_LEDGER)
