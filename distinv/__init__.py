@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from distinv import calls as calls
     from distinv._util.version import __version__ as __version__
     from distinv.api.calls import CommandOptions as CommandOptions
-    from distinv.api.checkout import OrderStatus as OrderStatus
     from distinv.api.ended_reservations import ReservationEndedWarning as ReservationEndedWarning
     from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
     from distinv.api.query_builders import ReadOptions as ReadOptions
+    from distinv.checkout import OrderStatus as OrderStatus
     from distinv.client.client import InventoryClient as InventoryClient
     from distinv.client.live import LiveStock as LiveStock
     from distinv.client.status import ClusterStatus as ClusterStatus
@@ -139,7 +139,7 @@ else:
         "distinv.client.client": "InventoryClient",
         "distinv.client.live": "LiveStock",
         "distinv.methods.checkout": "Checkout",
-        "distinv.api.checkout": "OrderStatus",
+        "distinv.checkout": "OrderStatus",
         "distinv.till.async_till": "Till",
         "distinv.till.register": "UnbookedReceipt",
         "distinv.client.status": "ClusterStatus KnownServer ServerStatus",

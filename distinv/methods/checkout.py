@@ -1,4 +1,4 @@
-"""`Checkout` for the asynchronous client. `api/checkout/` has the logic and its invariants."""
+"""`Checkout` for the asynchronous client. `checkout/` has the logic and its invariants."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime, timedelta
 
 from distinv.api.backend import backend_of
-from distinv.api.checkout import CheckoutSteps, OrderNumber, OrderStatus
+from distinv.checkout import CheckoutSteps, OrderNumber, OrderStatus
 from distinv.methods.async_inventory import AsyncInventory
 from distinv.model import MAIN, Lines
 

@@ -1,4 +1,4 @@
-"""`Checkout` for the blocking client and the store. `api/checkout/` has the logic."""
+"""`Checkout` for the blocking client and the store. `checkout/` has the logic."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
-from distinv.api.checkout import CheckoutSteps, OrderNumber, OrderStatus
+from distinv.checkout import CheckoutSteps, OrderNumber, OrderStatus
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import MAIN, Lines
 

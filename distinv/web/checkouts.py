@@ -1,4 +1,4 @@
-"""HTTP operations for a shop's orders. `api/checkout/` has the logic and its invariants.
+"""HTTP operations for a shop's orders. `checkout/` has the logic and its invariants.
 
 An order has no ETag. If-Match demands an equal tag, whereas `if_version` accepts any seq since the
 order's last change, so that one listing gives a reconciler the condition for all orders.
@@ -16,13 +16,13 @@ from attrs import frozen
 
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
-from distinv.api.checkout import CheckoutSteps, OrderStatus
-from distinv.api.checkout.order_stock import lines_of, read_order
-from distinv.api.checkout.settlement import Settlement, Shop
-from distinv.api.checkout.statements import Statement, statement_of
-from distinv.api.checkout.steps import grace_us_of
-from distinv.api.checkout.supply import Supply
 from distinv.api.memos import WithMemo
+from distinv.checkout import CheckoutSteps, OrderStatus
+from distinv.checkout.order_stock import lines_of, read_order
+from distinv.checkout.settlement import Settlement, Shop
+from distinv.checkout.statements import Statement, statement_of
+from distinv.checkout.steps import grace_us_of
+from distinv.checkout.supply import Supply
 from distinv.errors import InvalidRequest, OutcomeUnknown, TooManyKeys, Unavailable
 from distinv.model import MAIN, Line, Reservation, ReservationState
 from distinv.web.operations import Call, operation

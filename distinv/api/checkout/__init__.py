@@ -1,10 +1,3 @@
-"""The checkout, which keeps the stock in step with a shop's orders, on any `Backend`.
+"""The former path of `distinv.checkout`."""
 
-Every call becomes a `Statement` of what an order is now. `settlement` has the one operation that
-makes the stock agree with a statement, and its invariants.
-"""
-
-from distinv.api.checkout.statements import OrderNumber, OrderStatus
-from distinv.api.checkout.steps import CheckoutSteps
-
-__all__ = ["CheckoutSteps", "OrderNumber", "OrderStatus"]
+from distinv.api.checkout.statements import __getattr__ as __getattr__

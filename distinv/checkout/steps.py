@@ -14,18 +14,18 @@ from attrs import frozen
 from distinv.api import paging, query_builders
 from distinv.api.arguments import duration_us, names_of, seconds_of, time_us_of
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import basket_of, is_matched_by
-from distinv.api.checkout.order_stock import is_open, lines_of, read_reservations
-from distinv.api.checkout.settlement import Settlement, Shop
-from distinv.api.checkout.statements import (
+from distinv.api.memos import WithMemo, list_with_memos
+from distinv.checkout.baskets import basket_of, is_matched_by
+from distinv.checkout.order_stock import is_open, lines_of, read_reservations
+from distinv.checkout.settlement import Settlement, Shop
+from distinv.checkout.statements import (
     OrderNumber,
     OrderStatus,
     Shipment,
     Statement,
     statement_of,
 )
-from distinv.api.checkout.supply import Supply
-from distinv.api.memos import WithMemo, list_with_memos
+from distinv.checkout.supply import Supply
 from distinv.errors import InvalidRequest, OutcomeUnknown, StaleVersion, Unavailable
 from distinv.model import Lines, Reservation, ReservationState
 

@@ -30,14 +30,14 @@ from contextlib import suppress
 from attrs import evolve, frozen
 
 from distinv.api import calls
-from distinv.api.checkout import shipments
-from distinv.api.checkout.baskets import Basket, Demand, includes, is_matched_by, unlocated, without
-from distinv.api.checkout.order_change import OrderChange
-from distinv.api.checkout.order_stock import OrderStock, lines_of, read_order
-from distinv.api.checkout.order_writer import OrderWriter, Overtaken
-from distinv.api.checkout.statements import Shipment, Statement
-from distinv.api.checkout.supply import Supply
 from distinv.api.history.reading import read_command
+from distinv.checkout import shipments
+from distinv.checkout.baskets import Basket, Demand, includes, is_matched_by, unlocated, without
+from distinv.checkout.order_change import OrderChange
+from distinv.checkout.order_stock import OrderStock, lines_of, read_order
+from distinv.checkout.order_writer import OrderWriter, Overtaken
+from distinv.checkout.statements import Shipment, Statement
+from distinv.checkout.supply import Supply
 from distinv.errors import (
     InsufficientStock,
     Refused,

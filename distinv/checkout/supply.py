@@ -9,8 +9,8 @@ from attrs import frozen
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import Basket, unlocated
 from distinv.api.history.counts import latest_counts
+from distinv.checkout.baskets import Basket, unlocated
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import Cursor, Level, Line, Reservation

@@ -21,7 +21,7 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
-from distinv.api.checkout.order_stock import OrderStock
+from distinv.checkout.order_stock import OrderStock
 from distinv.sync import Checkout
 from distinv.testing import MemoryCluster, jumping_clock
 

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import Demand, summed, without
-from distinv.api.checkout.order_stock import Dispute, OrderStock
-from distinv.api.checkout.statements import Shipment, Statement
 from distinv.api.history.reading import is_archived
+from distinv.checkout.baskets import Demand, summed, without
+from distinv.checkout.order_stock import Dispute, OrderStock
+from distinv.checkout.statements import Shipment, Statement
 from distinv.errors import InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import datetime_of

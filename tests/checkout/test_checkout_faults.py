@@ -17,7 +17,7 @@ import pytest
 from distinv import InsufficientStock, InventoryStore, OrderStatus, Rejected
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
-from distinv.api.checkout import CheckoutSteps
+from distinv.checkout import CheckoutSteps
 
 OPENING = {"MUG": 4, "VASE": 1}
 BASKETS = [{"VASE": 1}, {"MUG": 2, "VASE": 1}, {"MUG": 1}, {}]

@@ -15,10 +15,10 @@ from attrs import frozen
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.checkout.baskets import Basket, negated, netted, without
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.names import CORRECTION
 from distinv.api.memos import WithMemo, list_with_memos
+from distinv.checkout.baskets import Basket, negated, netted, without
 from distinv.errors import TooManyLines, VersionMismatch
 from distinv.inventory.protocol.commands import MEMO_BYTES
 from distinv.inventory.protocol.rules import GRACE_US

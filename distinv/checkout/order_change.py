@@ -8,9 +8,9 @@ import msgspec
 
 from distinv.api import calls
 from distinv.api.builders.base import Call
-from distinv.api.checkout.baskets import Basket, negated, summed
-from distinv.api.checkout.order_stock import Memo, OrderStock, is_open
 from distinv.api.memos import set_memo
+from distinv.checkout.baskets import Basket, negated, summed
+from distinv.checkout.order_stock import Memo, OrderStock, is_open
 from distinv.model import Reservation
 
 Operations = list[Call[Reservation]]

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from distinv.api import calls
 from distinv.api.backend import Backend
-from distinv.api.checkout.order_change import Operations, OrderChange
-from distinv.api.checkout.order_stock import OrderStock, lines_of, read_reservations
+from distinv.checkout.order_change import Operations, OrderChange
+from distinv.checkout.order_stock import OrderStock, lines_of, read_reservations
 from distinv.errors import (
     IdempotencyKeyReused,
     Rejected,

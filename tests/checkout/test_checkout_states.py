@@ -157,7 +157,7 @@ def test_released_cart_does_not_make_an_archived_parcel_look_new(store, checkout
 
 
 def test_order_whose_memo_does_not_fit_ships_but_is_not_reopened(store, checkout, monkeypatch):
-    monkeypatch.setattr("distinv.api.checkout.order_stock.MEMO_BYTES", 1)
+    monkeypatch.setattr("distinv.checkout.order_stock.MEMO_BYTES", 1)
     checkout.reserve(1, ONE)
     checkout.ship(1, ONE)
     checkout.ship(1, TWO)
