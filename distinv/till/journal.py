@@ -14,7 +14,8 @@ import msgspec
 
 from distinv.errors import NotFound
 from distinv.till.clock import set_by_us
-from distinv.till.journal_file import JournalError, JournalFile
+from distinv.till.journal_file import JournalFile
+from distinv.till.journal_recovery import JournalError
 from distinv.till.records import (
     UNKNOWN_INVENTORY,
     Entry,
@@ -46,10 +47,11 @@ class Journal:
         self.file = file
         with file.connection() as database:
             position, clock = database.execute("SELECT position, clock FROM till").fetchone()
+            (newest_id,) = database.execute("SELECT max(id) FROM receipts").fetchone()
         self.position = self._decode(position, Position)
         self.last_stamp = self._decode(clock, Stamp)
         """The state of the clock when an earlier process last saved any progress."""
-        self.inherited_id = self.newest_id()
+        self.inherited_id: int = newest_id or 0
         """The last receipt that an earlier process recorded."""
         self.has_decisions = False
         """Whether a person has decided about any receipt in this process."""
@@ -73,10 +75,6 @@ class Journal:
     def returns_of(self, reference: str) -> list[Entry]:
         candidates = self._select("instr(sale, ?)", _json(reference))
         return [entry for entry in candidates if entry.sale.original == reference]
-
-    def newest_id(self) -> int:
-        with self.file.connection() as database:
-            return int(database.execute("SELECT max(id) FROM receipts").fetchone()[0] or 0)
 
     def page(self, state: State, after_id: int, limit: int) -> list[Entry]:
         return self._select("state = ? AND id > ? ORDER BY id LIMIT ?", state, after_id, limit)

@@ -13,11 +13,11 @@ from typing import NamedTuple
 from distinv._util.descriptors import Descriptor
 from distinv._util.forks import process_key
 from distinv._util.paths import real_path
-from distinv.errors import ConfigError, StorageError, UpgradeNeeded
+from distinv.errors import ConfigError, UpgradeNeeded
 from distinv.till.journal_recovery import (
     FIRST_VERSION,
     LOGGER,
-    IncompleteJournal,
+    JournalError,
     advance_version,
     has_tables,
     recover,
@@ -61,10 +61,6 @@ class Owner(NamedTuple):
         return f"the till {self.name!r} at {self.location!r}{cluster}"
 
 
-class JournalError(StorageError):
-    """A failure of the till's own disk, as opposed to that of a store."""
-
-
 class JournalFile:
     """The open file, which any thread of this process can use."""
 
@@ -80,7 +76,7 @@ class JournalFile:
         with self._reporting_errors(), ExitStack() as resources:
             is_lone_copy = not any(os.path.exists(self.path + end) for end in (".lock", "-wal"))
             self._lock_file(resources)
-            self._recover(owner)
+            recover(Path(self.path), lambda database: self._check_identity(database, owner))
             self._database = sqlite3.connect(
                 self.path, isolation_level=None, check_same_thread=False
             )
@@ -102,20 +98,6 @@ class JournalFile:
                 "close that one, or give each till its own name and journal"
             ) from None
         lock.record_holder()
-
-    def _recover(self, owner: Owner) -> None:
-        def check_identity(database: sqlite3.Connection) -> None:
-            self._check_format(database)
-            self._check_owner(database, owner)
-
-        try:
-            recover(Path(self.path), check_identity)
-        except IncompleteJournal:
-            raise JournalError(
-                f"{self.path} is not a complete journal of a till. If it is a copy, also copy the "
-                "original's -wal file, which may hold its receipts. Otherwise, keep it, and use "
-                "an older copy or a new journal"
-            ) from None
 
     def _warn_of_missing_log(self) -> None:
         """Format 1 does not show whether its till was closed, or left receipts in a log."""
@@ -148,7 +130,7 @@ class JournalFile:
         # This comes last, so that a new file has its tables without a `-wal` file.
         database.execute("PRAGMA journal_mode = WAL")
 
-    def _check_format(self, database: sqlite3.Connection) -> None:
+    def _check_identity(self, database: sqlite3.Connection, owner: Owner) -> None:
         if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION_ID,):
             raise JournalError(f"{self.path} is not a till's journal; choose another file")
         (version,) = database.execute("PRAGMA user_version").fetchone()
@@ -157,8 +139,6 @@ class JournalFile:
                 f"the journal {self.path} has format version {version}, but this release reads "
                 f"version {FORMAT}; upgrade distinv"
             )
-
-    def _check_owner(self, database: sqlite3.Connection, owner: Owner) -> None:
         stored = Owner(*database.execute("SELECT name, location, cluster FROM till").fetchone())
         # A store can be restored into a cluster, and the other way round.
         is_other_cluster = owner.cluster and stored.cluster not in ("", owner.cluster)

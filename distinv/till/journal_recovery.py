@@ -15,6 +15,8 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote
 
+from distinv.errors import StorageError
+
 LOGGER = logging.getLogger("distinv.till")
 
 FIRST_VERSION = b"\xffversion" + bytes(16)
@@ -25,8 +27,8 @@ _WAL_HEADER_BYTES = 32
 Check = Callable[[sqlite3.Connection], None]
 
 
-class IncompleteJournal(Exception):
-    """The file is not a whole journal, and no log beside it completes it."""
+class JournalError(StorageError):
+    """A failure of the till's own disk, as opposed to that of a store."""
 
 
 def advance_version(database: sqlite3.Connection) -> None:
@@ -38,12 +40,12 @@ def advance_version(database: sqlite3.Connection) -> None:
 def recover(path: Path, check_identity: Check) -> None:
     """Set aside the logs that do not belong to a journal.
 
-    If this raises `IncompleteJournal` or an error of `check_identity`, no file has changed.
+    If this raises `JournalError` or an error of `check_identity`, no file has changed.
     """
     logs = [Path(f"{path}-wal"), Path(f"{path}-journal")]
     unusable = [log for log in logs if _size(log) > _WAL_HEADER_BYTES]
     if _size(path):
-        with closing(_open_without_logs(path)) as alone:
+        with closing(sqlite3.connect(_uri_without_logs(path), uri=True)) as alone:
             with _unless_damaged():
                 if has_tables(alone):
                     check_identity(alone)
@@ -69,7 +71,7 @@ def _unusable_files(
     wal = Path(f"{path}-wal")
     if wal in logs and _has_version_of(alone, wal.read_bytes()):
         with _trial(path, wal) as joined:
-            if _is_whole(joined) and _has_commits(joined) and _continues(alone, joined):
+            if _is_whole(joined) and _has_commits(joined) and _continues(path, alone, joined):
                 check_identity(joined)
                 return [log for log in logs if log != wal]
     if _is_whole(alone):
@@ -82,7 +84,11 @@ def _unusable_files(
             if _is_whole(joined):
                 check_identity(joined)
                 return [log for log in logs if log != rollback]
-    raise IncompleteJournal
+    raise JournalError(
+        f"{path} is not a complete journal of a till. If it is a copy, also copy the original's "
+        "-wal file, which may hold its receipts. Otherwise, keep it, and use an older copy or a "
+        "new journal"
+    )
 
 
 def _has_version_of(alone: sqlite3.Connection, wal: bytes) -> bool:
@@ -100,7 +106,7 @@ def _has_commits(joined: sqlite3.Connection) -> bool:
     return bool(frames > 0)
 
 
-def _continues(alone: sqlite3.Connection, joined: sqlite3.Connection) -> bool:
+def _continues(path: Path, alone: sqlite3.Connection, joined: sqlite3.Connection) -> bool:
     """Return whether the log keeps the file's receipts. Format 1 has no better evidence."""
     with _unless_damaged():
         if not has_tables(alone):
@@ -110,16 +116,14 @@ def _continues(alone: sqlite3.Connection, joined: sqlite3.Connection) -> bool:
             return False
         if _last_id(joined) < _last_id(alone):
             return False
-        if not _is_whole(alone):
-            return True
-        is_same_format = _format_of(alone) == _format_of(joined)
+        joined.execute("ATTACH ? AS alone", (_uri_without_logs(path),))
         differs = (
-            "SELECT 1 FROM receipts WHERE id = ? "
-            "AND (number != ? OR revision < ? OR (revision = 0 AND sale != ? AND ?))"
+            "SELECT 1 FROM alone.receipts AS old JOIN main.receipts AS new USING (id) "
+            "WHERE new.number != old.number OR new.revision < old.revision "
+            "OR (new.revision = 0 AND new.sale != old.sale)"
         )
-        for receipt in alone.execute("SELECT id, number, revision, sale FROM receipts"):
-            if joined.execute(differs, (*receipt, is_same_format)).fetchone():
-                return False
+        if joined.execute(differs).fetchone():
+            return not _is_whole(alone)
     return True
 
 
@@ -139,8 +143,8 @@ def _is_whole(database: sqlite3.Connection) -> bool:
     return False
 
 
-def _open_without_logs(path: Path) -> sqlite3.Connection:
-    return sqlite3.connect(f"file:{quote(bytes(path))}?mode=ro&immutable=1", uri=True)
+def _uri_without_logs(path: Path) -> str:
+    return f"file:{quote(bytes(path))}?mode=ro&immutable=1"
 
 
 @contextmanager
@@ -153,7 +157,7 @@ def _trial(path: Path, log: Path) -> Iterator[sqlite3.Connection]:
     try:
         for file in (path, log):
             shutil.copyfile(file, folder / file.name)
-        with closing(sqlite3.connect(folder / path.name)) as database:
+        with closing(sqlite3.connect(folder / path.name, uri=True)) as database:
             with _unless_damaged():
                 database.execute("PRAGMA synchronous = OFF")
             yield database

@@ -127,6 +127,25 @@ def test_log_is_applied_only_to_its_own_file(path, open_till, place, count_open,
     assert "may hold receipts" in caplog.text
 
 
+def test_start_after_a_kill_checks_the_receipts_once(path, open_till, place, monkeypatch):
+    with open_till(path) as till:
+        sell(till, range(3))
+        till.sync()
+        spare = place(*files_of(path))
+    statements = []
+    connect = sqlite3.connect
+
+    def connect_traced(*arguments, **options):
+        database = connect(*arguments, **options)
+        database.set_trace_callback(statements.append)
+        return database
+
+    monkeypatch.setattr(sqlite3, "connect", connect_traced)
+    open_till(spare).close()
+    assert sum("integrity_check" in statement for statement in statements) == 1
+    assert sum("revision" in statement for statement in statements) == 1
+
+
 @pytest.mark.parametrize("content", [None, b""])
 def test_log_without_a_journal_is_kept(place, count_open, content):
     spare = place(content, b"receipts" * 100)
