@@ -9,21 +9,35 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
+from typing import NamedTuple
 
 from distinv.api import calls, paging, query_builders
 from distinv.errors import ReservationClosed
 from distinv.model import Level, Line, Reservation
 from distinv.till.context import Context
-from distinv.till.records import Claim, Entry, Units, total
+from distinv.till.records import Claim, Entry, Trace, Units, total
 from distinv.till.steps import Plan, Step
 
 
-async def read(context: Context, entry: Entry) -> list[Claim]:
+class Found(NamedTuple):
+    claims: tuple[Claim, ...] = ()
+    has_gap: bool = False
+    """Whether a claim has ended unseen, and is archived."""
+
+
+async def read(context: Context, entry: Entry, archived: Trace, seq: int) -> Found | None:
+    """Return all claims of a receipt at a seq, or None if they have changed since."""
     if entry.sale.is_return:
-        return []
+        return Found()
     listing = partial(query_builders.list_reservations, reference=context.reference(entry.number))
-    return [_claim_of(reservation) async for reservation in paging.rows(context.backend, listing)]
+    visible = {row.id: _claim_of(row) async for row in paging.rows(context.backend, listing)}
+    if any(claim.seq > seq for claim in visible.values()):
+        return None
+    gone = [claim for claim in archived.claims if claim.id not in visible]
+    ended = [Claim(claim.id, claim.seq, fulfilled=claim.fulfilled) for claim in gone]
+    return Found((*ended, *visible.values()), has_gap=any(claim.open for claim in gone))
 
 
 def _claim_of(reservation: Reservation) -> Claim:
@@ -41,28 +55,33 @@ def _units_of(lines: Iterable[Line]) -> dict[str, int]:
     return dict(total({line.sku: line.quantity} for line in lines))
 
 
-def merge(remembered: Iterable[Claim], visible: list[Claim]) -> tuple[tuple[Claim, ...], bool]:
-    """Return all claims of a receipt, and whether one has ended unseen and is archived."""
-    visible_ids = {claim.id for claim in visible}
-    archived = [claim for claim in remembered if claim.id not in visible_ids]
-    ended = [Claim(claim.id, claim.seq, fulfilled=claim.fulfilled) for claim in archived]
-    return (*ended, *visible), any(claim.open for claim in archived)
+def are_likely(entry: Entry) -> bool:
+    """Return whether release 0.7 has recorded a receipt. The ledger would omit its claims."""
+    return not entry.stamp.run
 
 
-async def waiting_at_till(context: Context) -> list[Reservation]:
-    """Return a till's claims, newest first. A receipt may have no other trace."""
-    prefix = context.reference("")
+def open_units(trace: Trace) -> Units:
+    return total(claim.open for claim in trace.claims)
+
+
+def unclaimed(entry: Entry) -> Units:
+    return entry.missing - open_units(entry.progress.trace)
+
+
+def exceed_receipt(entry: Entry) -> bool:
+    return bool(open_units(entry.progress.trace) - entry.missing)
+
+
+async def waiting_receipts(context: Context) -> list[tuple[str | None, datetime]]:
+    """Return the references and times of backorders, newest first. The ledger omits them."""
     rows = paging.rows(context.backend, partial(query_builders.list_reservations, "waiting"))
-    return [claim async for claim in rows if (claim.reference or "").startswith(prefix)][::-1]
+    return [(row.reference, row.created_at) async for row in rows][::-1]
 
 
-def plan_fulfillment(plan: Plan, entry: Entry) -> Units:
-    """Add a step for each open claim, and return the missing units that have none."""
-    trace = entry.progress.trace
-    for claim in trace.claims:
+def plan_fulfillment(plan: Plan, entry: Entry) -> None:
+    for claim in entry.progress.trace.claims:
         build = partial(calls.fulfill, claim.id, reason="sold")
         plan.add(Step(build, Counter(claim.open), is_keyed=False))
-    return entry.missing - trace.claimed
 
 
 def usable_units(entry: Entry, level: Level) -> int:
@@ -74,8 +93,10 @@ def usable_units(entry: Entry, level: Level) -> int:
     return committed + level.on_hand - level.reserved - level.committed
 
 
-async def release(context: Context, entry: Entry) -> bool:
-    """Release a receipt's open claims, and return whether it had any."""
+async def release_unwanted(context: Context, entry: Entry) -> bool:
+    """Release the claims of a receipt that needs no more units, and return whether it had any."""
+    if entry.missing and not entry.progress.is_final:
+        return False
     ids = [claim.id for claim in entry.progress.trace.claims if claim.open]
     for claim_id in ids:
         context.journal.file.check_open()

@@ -33,15 +33,10 @@ def calendar_us() -> int:
 def _uptime_us() -> int:
     """Return a time that includes sleep, and that nobody can set."""
     if sys.platform == "darwin":  # Python's monotonic clock stops during sleep.
-        return monotonic_us() + _slept_on_macos_us()
-    return monotonic_us() + slept_us()
-
-
-if sys.platform == "darwin":
-
-    def _slept_on_macos_us() -> int:
         awake_ns = time.clock_gettime_ns(time.CLOCK_UPTIME_RAW)
-        return (time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) - awake_ns) // 1_000
+        slept_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) - awake_ns
+        return monotonic_us() + slept_ns // 1_000
+    return monotonic_us() + slept_us()
 
 
 def _boot_id() -> str:

@@ -37,9 +37,9 @@ class Context:
         """Whether the servers accept movements that have happened, as far as the till knows."""
         return not self.was_refused_as_too_new and supports(self.backend, Feature.SHORTFALLS)
 
-    async def latest_counts(self, skus: Iterable[str]) -> list[LatestCount]:
+    async def latest_counts(self, skus: Iterable[str]) -> dict[str, LatestCount]:
         counts = await latest_counts(self.backend, [(sku, self.location) for sku in skus])
-        return list((counts or {}).values())
+        return {count.sku: count for count in (counts or {}).values()}
 
     def reference(self, number: str) -> str:
         return reference_of(self.name, number)

@@ -27,7 +27,8 @@ class _Finding(Enum):
 
 
 async def last_mark(backend: Backend) -> Mark:
-    return _end_of(await backend.query(query_builders.history(None, 1)))
+    page = await backend.query(query_builders.history(None, 1))
+    return Mark(*page.end, page.end_checksum)
 
 
 async def has_last_step(context: Context) -> bool:
@@ -85,10 +86,6 @@ async def _first_mark(backend: Backend, start: History) -> Mark:
     if not start.rows:
         raise Unavailable("The inventory is empty. Create its items, or restore its backup.")
     return Mark(*start.end, start.end_checksum, start.rows[0].time_us)
-
-
-def _end_of(page: History) -> Mark:
-    return Mark(*page.end, page.end_checksum)
 
 
 async def _find_fork(context: Context, first: Mark, *, complete_from: int) -> Fork | None:

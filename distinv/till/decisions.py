@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from distinv.api import paging, query_builders
 from distinv.errors import InvalidRequest, NotFound
-from distinv.till.context import LOGGER, Context
+from distinv.till.context import Context
 from distinv.till.records import Entry, Progress, State, total
 
 
@@ -31,7 +31,7 @@ def dismiss(entry: Entry) -> Progress:
     progress = entry.progress
     if progress.is_final and entry.state is not State.WAITING and not entry.missing:
         return progress  # Only what `unbooked` lists can be given up.
-    dismissed = replace(progress, is_dismissed=True, doubt="", rejection=None)
+    dismissed = replace(progress, is_dismissed=True, may_be_short=False, doubt="", rejection=None)
     booked = entry.known_trace.booked
     if progress.is_final:
         return replace(dismissed, kept=dict(Counter(progress.kept) & booked), corrects_rest=False)
@@ -67,24 +67,28 @@ async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -
     # The till may have been stopped after its correction.
     short = total(correction.units for correction in trace.corrections if correction.is_own)
     for sku in entry.sale.lines:
-        short[sku] += await _still_short(context, entry, sku, archived_to)
+        share = await _still_short(context, entry, sku, archived_to)
+        if share is None:
+            return entry.progress
+        short[sku] += share
     if not +short:
         return progress
     return replace(progress, kept=dict(trace.booked - short), corrects_rest=True)
 
 
-async def _still_short(context: Context, entry: Entry, sku: str, archived_to: int) -> int:
-    """Return a sale's share of a level's shortfall. The oldest sales are paid off first."""
+async def _still_short(context: Context, entry: Entry, sku: str, archived_to: int) -> int | None:
+    """Return a sale's share of a shortfall, or None if archived. The oldest are paid off first."""
     trace = entry.progress.trace
-    own_seqs = [each.seq for each in trace.movements + trace.fulfillments if sku in each.units]
+    own_seqs = [each.seq for each in trace.commands if sku in each.units]
     try:
         level = await context.backend.query_fully(query_builders.level(sku, context.location))
     except NotFound:
         return 0
     unexplained = level.shortfall
-    if not unexplained or not own_seqs:
+    if not unexplained:
         return 0
-    since = max(min(own_seqs), archived_to + 1)
+    first_seq = min(own_seqs, default=0)
+    since = max(first_seq, archived_to + 1)
     listing = partial(
         query_builders.ledger, sku=sku, location=context.location, since=since, newest_first=True
     )
@@ -102,7 +106,4 @@ async def _still_short(context: Context, entry: Entry, sku: str, archived_to: in
                 share += units
         if not unexplained:
             return share
-    if min(own_seqs) <= archived_to:
-        reference = context.reference(entry.number)
-        LOGGER.warning("the receipt %r is archived, so %r stays short; count it", reference, sku)
-    return share
+    return share if first_seq > archived_to else None

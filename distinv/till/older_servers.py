@@ -5,15 +5,14 @@ They refuse what the stock does not cover, and ignore a time that is under five 
 
 from __future__ import annotations
 
-from distinv.api import paging, query_builders
-from distinv.api.query_builders import UnknownNames
+from distinv.api import query_builders
 from distinv.config import SECOND
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.till import claims
 from distinv.till.clock import date
 from distinv.till.context import Context
-from distinv.till.records import Entry, Wait
-from distinv.till.steps import Plan
+from distinv.till.records import Entry, Stamp, Wait
+from distinv.till.steps import Plan, Shelf
 
 _PROMPT_US = 60 * SECOND
 _LATE_US = GRACE_US + 10 * SECOND
@@ -30,41 +29,50 @@ _DISCONTINUED = Wait("catalog", "discontinued. Upgrade the servers, or reactivat
 _UNSELLABLE = Wait("catalog", "the location is not sellable. Upgrade the servers, or change that.")
 
 
-async def early_items(context: Context, entry: Entry) -> list[str]:
-    """Return the items that the servers would now book although a count may include them."""
+async def is_early(context: Context, entry: Entry) -> bool:
     now = context.clock.stamp()
+    shelf = Shelf()
+    if now.time_us - date(entry, now).time_us < _PROMPT_US:
+        shelf.counts = await context.latest_counts(entry.missing)
+    return bool(_early_items(entry, shelf, now))
+
+
+def _early_items(entry: Entry, shelf: Shelf, now: Stamp) -> list[str]:
+    """Return the items that the servers would now book although a count may include them."""
     time_us = date(entry, now).time_us
     if now.time_us - time_us >= _LATE_US:
         return []
     if now.time_us - time_us >= _PROMPT_US:  # A count may have been taken, and not yet entered.
         return list(entry.missing)
-    counts = await context.latest_counts(entry.missing)
-    return [count.sku for count in counts if count.time_us > time_us]
+    counted = sorted(entry.missing.keys() & shelf.counts)
+    return [sku for sku in counted if shelf.counts[sku].time_us > time_us]
 
 
-async def hold_lines(context: Context, plan: Plan, entry: Entry, catalog: UnknownNames) -> None:
+async def read_stock(context: Context, shelf: Shelf, skus: list[str]) -> None:
+    query = query_builders.levels([(sku, context.location) for sku in skus])
+    for level in await context.backend.query(query):
+        shelf.levels[level.sku] = level
+    for location in await context.backend.query(query_builders.list_locations()):
+        if location.name == context.location:
+            shelf.is_sellable = location.sellable
+
+
+def hold_lines(plan: Plan, entry: Entry, shelf: Shelf, now: Stamp) -> None:
     if not entry.sale.is_return:
-        await _hold_uncovered(context, plan, entry)
+        _hold_uncovered(plan, entry, shelf, date(entry, now).time_us)
     elif not entry.needs_original:
-        plan.hold(sorted(entry.missing.keys() & catalog.discontinued), _DISCONTINUED)
-    plan.hold(await early_items(context, entry), _TOO_EARLY)
+        plan.hold(sorted(entry.missing.keys() & shelf.discontinued), _DISCONTINUED)
+    plan.hold(_early_items(entry, shelf, now), _TOO_EARLY)
 
 
-async def _hold_uncovered(context: Context, plan: Plan, entry: Entry) -> None:
-    wanted = plan.ready(entry.missing)
-    time_us = date(entry, context.clock.stamp()).time_us
-    for count in await context.latest_counts(wanted):
-        if count.applied_seq and count.time_us > time_us:
-            del wanted[count.sku]  # The sale changes no stock.
-    keys = [(sku, context.location) for sku in wanted]
-    for start in range(0, len(keys), paging.PAGE_ROWS):
-        query = query_builders.levels(keys[start : start + paging.PAGE_ROWS])
-        for level in await context.backend.query(query):
-            if claims.usable_units(entry, level) < wanted[level.sku]:
-                plan.hold([level.sku], _NO_STOCK)
-            else:
-                plan.versions.append(level.version)
-    if wanted:
-        for location in await context.backend.query(query_builders.list_locations()):
-            if location.name == context.location and not location.sellable:
-                plan.obstacles.update(dict.fromkeys(wanted, _UNSELLABLE))
+def _hold_uncovered(plan: Plan, entry: Entry, shelf: Shelf, time_us: int) -> None:
+    for sku, wanted in plan.ready(entry.missing).items():
+        count = shelf.counts.get(sku)
+        if count is not None and count.applied_seq and count.time_us > time_us:
+            continue  # The sale changes no stock.
+        if not shelf.is_sellable:
+            plan.hold([sku], _UNSELLABLE)
+        elif claims.usable_units(entry, shelf.levels[sku]) < wanted:
+            plan.hold([sku], _NO_STOCK)
+        else:
+            plan.versions.append(shelf.levels[sku].version)

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
 
 from distinv.api import paging, query_builders
-from distinv.api.query_builders import UnknownNames
 from distinv.till import claims, older_servers, steps
 from distinv.till.context import Context
 from distinv.till.records import Entry, Wait, total
-from distinv.till.steps import Plan
+from distinv.till.steps import Plan, Shelf
 from distinv.till.traces import read_original
 
 CORRECT_BY_HAND = "Have the office correct the stock, and then call `dismiss`."
@@ -23,39 +21,45 @@ _UNKNOWN_ITEM = Wait("catalog", "unknown item. Add it to the catalog, or call `d
 _NOT_IN_LEDGER = Wait("person", f"the booking to undo is not in the ledger. {CORRECT_BY_HAND}")
 
 
-async def read_catalog(context: Context, entries: Iterable[Entry]) -> UnknownNames:
+async def read_shelf(context: Context, entries: list[Entry]) -> Shelf:
     """Look up the till's location, and the items that some receipts still have to book."""
     skus = sorted({sku for entry in entries for sku in entry.missing})
-    found = UnknownNames((), (), ())
+    shelf = Shelf(is_on_older_servers=not context.has_shortfalls)
     for start in range(0, len(skus), paging.PAGE_ROWS - 1):
         batch = skus[start : start + paging.PAGE_ROWS - 1]
         names = await context.backend.query(query_builders.unknown(batch, [context.location]))
-        found = UnknownNames(
-            found.skus + names.skus, found.discontinued + names.discontinued, names.locations
-        )
-    return found
+        if names.locations:
+            return Shelf(has_location=False)
+        shelf.unknown.update(names.skus)
+        shelf.discontinued.update(names.discontinued)
+        known = [sku for sku in batch if sku not in shelf.unknown]
+        if shelf.is_on_older_servers or any(entry.progress.period for entry in entries):
+            shelf.counts |= await context.latest_counts(known)
+        if shelf.is_on_older_servers and known:
+            await older_servers.read_stock(context, shelf, known)
+    return shelf
 
 
-async def plan_of(context: Context, entry: Entry, catalog: UnknownNames) -> Plan:
+async def plan_of(context: Context, entry: Entry, shelf: Shelf) -> Plan:
     plan = Plan()
     if entry.excess:
         _plan_corrections(plan, entry)
         return plan
-    if catalog.locations:
+    if not shelf.has_location:
         reason = f"the location {context.location!r} does not exist. Create it."
         plan.hold(entry.missing, Wait("catalog", reason))
-    plan.hold(sorted(entry.missing.keys() & catalog.skus), _UNKNOWN_ITEM)
+    plan.hold(sorted(entry.missing.keys() & shelf.unknown), _UNKNOWN_ITEM)
     if period := entry.progress.period:
-        for count in await context.latest_counts(plan.ready(entry.missing)):
-            if period.earliest_us < count.time_us <= period.latest_us:
-                plan.hold([count.sku], WRONG_CLOCK)
-    if not context.has_shortfalls:
-        await older_servers.hold_lines(context, plan, entry, catalog)
-    unclaimed = claims.plan_fulfillment(plan, entry)
+        for sku in sorted(entry.missing.keys() & shelf.counts):
+            if period.earliest_us < shelf.counts[sku].time_us <= period.latest_us:
+                plan.hold([sku], WRONG_CLOCK)
+    if shelf.is_on_older_servers:
+        older_servers.hold_lines(plan, entry, shelf, context.clock.stamp())
+    claims.plan_fulfillment(plan, entry)
     if entry.progress.doubt:
         return plan
     if not entry.sale.is_return:
-        plan.add(steps.purchase(unclaimed, context.location))
+        plan.add(steps.purchase(claims.unclaimed(entry), context.location))
     elif entry.needs_original:
         await _plan_return(context, plan, entry)
     else:
@@ -85,7 +89,7 @@ async def _plan_return(context: Context, plan: Plan, entry: Entry) -> None:
 
 def _plan_corrections(plan: Plan, entry: Entry) -> None:
     trace = entry.progress.trace
-    for movement in reversed(trace.movements + trace.fulfillments):
+    for movement in reversed(trace.commands):
         undone = total(each.units for each in trace.corrections if each.reverses == movement.seq)
         units = entry.excess & (Counter(movement.units) - undone)
         if movement.seq:

@@ -111,8 +111,9 @@ class Trace(_Record, frozen=True):
         return moved + total(claim.fulfilled for claim in self.claims)
 
     @property
-    def claimed(self) -> Units:
-        return total(claim.open for claim in self.claims)
+    def commands(self) -> tuple[Movement, ...]:
+        """The bookings that a correction can name."""
+        return self.movements + self.fulfillments
 
     @property
     def corrected(self) -> Units:

@@ -215,7 +215,7 @@ class Register:
             lines=dict(_open_lines(entry)),
             waits_for=wait.waits_for,
             reason=wait.reason,
-            is_void=entry.progress.is_void or bool(entry.excess),
+            is_void=entry.progress.is_void or entry.progress.may_be_short or bool(entry.excess),
         )
 
     def _wait_of(self, entry: Entry) -> Wait:
@@ -234,9 +234,10 @@ def _is_listed(entry: Entry) -> bool:
 
 
 def _open_lines(entry: Entry) -> Mapping[str, int]:
-    if entry.progress.is_void and entry.state is State.WAITING:
-        return entry.excess or entry.sale.lines
-    return entry.excess or entry.missing
+    lines = entry.excess or entry.missing
+    if not lines and entry.state is State.WAITING:
+        return entry.sale.lines  # The till cannot tell which units to take back.
+    return lines
 
 
 def _text_of(number: ReceiptNumber) -> str:

@@ -11,7 +11,9 @@ from typing import Any
 from attrs import Factory, define, evolve, frozen
 
 from distinv.api import calls
+from distinv.api.history.counts import LatestCount
 from distinv.inventory.protocol.history import CORRECTION, RETURNED
+from distinv.model import Level
 from distinv.till.records import Units, Wait, fingerprint
 
 _LINES_MAX = 500
@@ -45,6 +47,20 @@ def take_back(units: Units, location: str, seq: int) -> Step:
 def correct(units: Units, seq: int) -> Step:
     build = partial(calls.reverse, seq, reason=CORRECTION)
     return Step(build, units, seq, is_correction=True)
+
+
+@define
+class Shelf:
+    """The facts about a till's location and some items, from which plans are made."""
+
+    has_location: bool = True
+    unknown: set[str] = Factory(set)
+    discontinued: set[str] = Factory(set)
+    counts: dict[str, LatestCount] = Factory(dict)
+    is_on_older_servers: bool = False
+    """Whether the remaining facts matter, and have been read."""
+    levels: dict[str, Level] = Factory(dict)
+    is_sellable: bool = True
 
 
 @define

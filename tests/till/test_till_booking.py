@@ -296,3 +296,17 @@ def test_waiting_receipt_keeps_its_time_when_the_clock_is_corrected(shop):
     shop.stock(MUG=5)
     assert till.sync()
     assert times(shop, sale) == {sold_at}
+
+
+def test_receipts_that_wait_on_older_servers_share_their_requests(shop):
+    shop.is_upgraded = False
+    shop.stock(MUG=0)
+    till = shop.open_till()
+    requests = set()
+    for number in range(3):
+        till.sell(number, {"MUG": 1})
+        till.sync()
+        till.connection.requests = 0
+        assert not till.sync()
+        requests.add(till.connection.requests)
+    assert len(requests) == 1

@@ -8,9 +8,9 @@ from threading import Event
 import anyio
 import pytest
 from support.polling import eventually, eventually_blocking
-from support.till_shop import Connection, Remote
+from support.till_shop import DAY, Connection, Remote
 
-from distinv import ConfigError, Till, new_key, sync
+from distinv import ConfigError, Till, Unavailable, new_key, sync
 from distinv.api.backend import Backend
 from distinv.client.backend import ClientBackend
 from distinv.credentials import make_claims
@@ -48,6 +48,31 @@ def test_blocking_till_sells_and_closes_while_a_request_hangs(shop, monkeypatch)
     assert shop.on_hand() == 5
 
 
+def test_blocking_sync_gives_up_when_the_background_attempt_times_out(shop, monkeypatch):
+    is_hanging = Event()
+    is_syncing = Event()
+
+    def time_out(is_command):
+        is_hanging.set()
+        is_syncing.wait()
+        raise Unavailable("No server has responded.")
+
+    def begin_sync():
+        is_syncing.set()
+        return 0.0
+
+    monkeypatch.setattr("distinv.sync.till.now_s", begin_sync)
+    monkeypatch.setattr("distinv.till.bookkeeper.now_s", lambda: 4.0)
+    monkeypatch.setattr("distinv.till.bookkeeper._RETRY_S", 3_600)
+    connection = Connection(shop)
+    connection.timeout_us = 4_000_000
+    connection.fault = time_out
+    with sync.Till(Remote(connection), "till-7", journal=shop.folder / "till.db") as till:
+        is_hanging.wait()
+        assert not till.sync()
+        assert connection.requests == 1
+
+
 @pytest.mark.anyio
 async def test_async_till_opens_and_sells_during_an_outage_and_catches_up(tmp_path):
     async with MemoryCluster(1) as cluster, cluster.client() as office:
@@ -67,8 +92,10 @@ async def test_async_till_opens_and_sells_during_an_outage_and_catches_up(tmp_pa
 
 @pytest.mark.anyio
 async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, caplog):
+    behind_us = 3_600_000_000
+
     def slow_clock():
-        return time.time_ns() // 1_000 - 3_600_000_000
+        return time.time_ns() // 1_000 - behind_us
 
     key = new_key()
     credential = make_credential(key, make_claims("till-7", "till", locations=["york"]))
@@ -82,7 +109,7 @@ async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, cap
         await office.put_location("york", sellable=True)
         await office.put_item("MUG")
         await office.receive({"MUG": 5})
-        await office.purchase({"MUG": 5}, reference="order-1")
+        order = await office.purchase({"MUG": 5}, reference="order-1")
         sale = await till.sell(1, {"MUG": 2})
         await till.take_back(2, {"MUG": 3}, sale="order-1")
         await till.take_back(3, {"MUG": 1})
@@ -105,6 +132,13 @@ async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, cap
         assert await till.sync()
         level = await office.level("MUG", "york")
         assert (level.on_hand, level.shortfall) == (0, 0)
+
+        other_return = await office.reverse(order.seq, reason="returned")
+        await till.take_back(5, {"MUG": 1}, sale="order-1")
+        assert not await till.sync()
+        await office.reverse(other_return.seq)
+        behind_us -= 2 * DAY * 1_000_000
+        assert await till.sync()
 
         await office.revoke_credentials("till-7")
         await till.sell(4, {"MUG": 1})

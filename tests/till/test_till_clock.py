@@ -109,3 +109,11 @@ def test_right_clock_needs_no_person_after_a_reboot(shop, till):
     till.reboot(0)
     assert till.sync()
     assert shop.net() == 7
+
+
+def test_estimated_time_is_logged(shop, till, caplog):
+    till.reboot(-700 * DAY)
+    till.sell(1, {"VASE": 1})
+    till.reboot(0)
+    assert till.sync()
+    assert caplog.text.count("is an estimate") == 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
-from support.till_shop import HOUR
+from support.till_shop import DAY, HOUR
 
 from distinv import InvalidRequest, NotFound
 
@@ -179,3 +179,32 @@ def test_receipts_from_paper_have_their_stated_times(shop):
     for wrong in shop.now + timedelta(hours=1), shop.now.replace(tzinfo=None), "today":
         with pytest.raises(InvalidRequest):
             till.sell(3, {"MUG": 1}, occurred_at=wrong)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_void_return_makes_room_for_one_at_another_till(shop, till, restarts):
+    sale = sell(till, 1, MUG=3)
+    till.take_back(2, {"MUG": 3}, sale=sale)
+    till.sync()
+    other = shop.open_till("till-2")
+    other.take_back(1, {"MUG": 1}, sale=sale)
+    assert not other.sync()
+    till.void(2)
+    till.sync()
+    if restarts:
+        other.restart()
+    else:
+        shop.wait(DAY)
+    assert other.sync()
+    assert shop.net() == 8
+
+
+def test_dismissal_of_an_archived_short_sale_waits_for_a_person(shop, till):
+    sell(till, 1, MUG=12)
+    shop.archive()
+    till.dismiss(1)
+    assert not till.sync()
+    assert till.waiting() == {"1": ("person", {"MUG": 12})}
+    till.dismiss(1)
+    assert till.sync()
+    assert shop.net() == -2
