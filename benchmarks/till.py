@@ -16,8 +16,8 @@ RECEIPTS = 1_000
 """The receipts of an outage. A long outage leaves ten times as many."""
 QUICK_RECEIPTS = 100
 
-SELL_GOAL = 3
-"""The maximum ratio of the median times of `sell` and an insert."""
+SELL_GOAL = 10
+"""The maximum ratio of the median times of `sell` and an insert: 20 ms at 2 ms per sync."""
 ONLINE_REQUESTS_GOAL = 1
 OUTAGE_REQUESTS_GOAL = 3
 GROWTH_GOALS = {"receipt_ms": ("time per receipt", 1.25), "peak_mb": ("peak memory", 1.1)}

@@ -110,7 +110,7 @@ async def _sell_through_outage(shop: Shop, cashier: Cashier, receipts: int) -> d
     await cashier.sell()
     await wait_booked(1)
     with shop.outage():
-        for _ in range(receipts):  # This also brings the journal's log to its full size.
+        for _ in range(receipts):
             await cashier.sell()
         for _ in range(turns):
             await cashier.take_turn(timings["offline"])
