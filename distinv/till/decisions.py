@@ -37,6 +37,8 @@ def dismiss(entry: Entry) -> Progress:
         return replace(dismissed, kept=dict(Counter(progress.kept) & booked), corrects_rest=False)
     if entry.missing and booked:
         return replace(dismissed, kept=dict(booked))
+    if progress.was_short:  # A restore may come before the servers can say how much to keep.
+        return replace(dismissed, may_be_short=True, kept=dict(booked))
     return replace(dismissed, may_be_short=True)
 
 
@@ -61,7 +63,7 @@ async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -
     progress = replace(entry.progress, may_be_short=False)
     trace = progress.trace
     if Counter(entry.sale.lines) - trace.booked:
-        return replace(progress, kept=dict(trace.booked))
+        return replace(progress, kept=dict(trace.booked | Counter(progress.kept)))
     if entry.sale.is_return:
         return progress
     # The till may have been stopped after its correction.
@@ -72,7 +74,7 @@ async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -
             return entry.progress
         short[sku] += share
     if not +short:
-        return progress
+        return replace(progress, kept={})
     return replace(progress, kept=dict(trace.booked - short), corrects_rest=True)
 
 

@@ -165,6 +165,8 @@ class Progress(_Record, frozen=True):
     """The units of a dismissed receipt that must not get lost in a restore."""
     corrects_rest: bool = False
     """Whether all other booked units are to be corrected."""
+    was_short: bool = False
+    """Whether a booking of the receipt has left one of its levels short."""
     may_be_short: bool = False
     """Whether `kept` and `corrects_rest` still depend on what the servers say."""
     watched_until_us: int | None = None

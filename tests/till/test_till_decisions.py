@@ -143,6 +143,19 @@ def test_kept_part_of_a_dismissed_receipt_waits_after_a_restore(shop, till, line
     assert shop.net() == left
 
 
+@pytest.mark.parametrize(("decision", "net"), [("book_anyway", -2), ("dismiss", 10)])
+def test_short_sale_waits_if_a_restore_overtakes_its_dismissal(shop, till, decision, net):
+    backup = shop.back_up()
+    sell(till, 1, MUG=12)
+    till.dismiss(1)
+    shop.replace_store(backup)
+    assert not till.sync()
+    assert till.waiting() == {"1": ("person", {"MUG": 12})}
+    getattr(till, decision)(1)
+    assert till.sync()
+    assert shop.net() == net
+
+
 def test_dismissed_line_leaves_the_short_lines_booked(shop, till):
     sell(till, 1, MUG=12, GIFT=1)
     till.dismiss(1)
