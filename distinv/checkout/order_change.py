@@ -2,113 +2,129 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-
-import msgspec
+from msgspec.structs import replace
 
 from distinv.api import calls
 from distinv.api.builders.base import Call
 from distinv.api.memos import set_memo
-from distinv.checkout.baskets import Basket, negated, summed
-from distinv.checkout.order_stock import Memo, OrderStock, is_open
-from distinv.model import Reservation
+from distinv.checkout.baskets import Basket, joined, negated, summed, without
+from distinv.checkout.memo import Memo
+from distinv.checkout.orders import Order
+from distinv.model import Reservation, datetime_of
 
 Operations = list[Call[Reservation]]
 
 
 class OrderChange:
-    def __init__(self, stock: OrderStock) -> None:
-        self.stock = stock
+    def __init__(self, order: Order, *, happened: bool = False) -> None:
+        self.order = order
+        self.happened = happened
+        """Whether the change reports goods that have left, which older servers cannot accept."""
         self._changes: Operations = []
         self._creations: Operations = []
-        self._ending: list[int] = []
-        self._last_parcels: Basket = ()
-        """The units that the ending reservations ship in this change."""
-        self._committing: list[int] = []
+        self._new_lines: dict[int, Basket] = {}
+        self._fulfilled: dict[int, Basket] = {}
+        self._committing: set[int] = set()
 
-    def keep(self, reservation: Reservation, lines: Basket) -> None:
+    def set_lines(self, reservation: Reservation, lines: Basket) -> None:
         """Replace the open lines of a reservation, or release it if there are none."""
         if not lines:
             self._changes.append(calls.release(reservation))
-            self._ending.append(reservation.id)
-        elif lines != reservation.lines:
+        elif lines != self.lines_of(reservation):
             self._changes.append(calls.amend(reservation, lines))
+        self._new_lines[reservation.id] = lines
 
     def commit(self, reservation: Reservation) -> None:
         self._changes.append(calls.commit(reservation))
-        self._committing.append(reservation.id)
+        self._committing.add(reservation.id)
 
-    def fulfill(self, reservation: Reservation, part: Basket, at: datetime | None) -> None:
-        if part == reservation.lines:  # Listing them again could exceed a command's limit.
-            self._changes.append(calls.fulfill(reservation, occurred_at=at))
-            self._ending.append(reservation.id)
-            self._last_parcels += part
-        elif part:
-            self._changes.append(calls.fulfill(reservation, part, occurred_at=at))
+    def fulfill(self, reservation: Reservation, part: Basket, time_us: int | None) -> None:
+        if not part:
+            return
+        rest = without(reservation.lines, part)
+        fulfill = calls.fulfill(
+            reservation,
+            part if rest else None,  # Listing all lines again could exceed a command's limit.
+            occurred_at=None if time_us is None else datetime_of(time_us),
+            happened=self.happened,
+        )
+        self._changes.append(fulfill)
+        self._new_lines[reservation.id] = rest
+        self._fulfilled[reservation.id] = part
 
     def create(self, operation: Call[Reservation]) -> None:
         self._creations.append(operation)
+
+    def lines_of(self, reservation: Reservation) -> Basket:
+        """Return the lines that stay open after this change."""
+        return self._new_lines.get(reservation.id, reservation.lines)
+
+    @property
+    def shipped(self) -> Basket:
+        return joined(self._fulfilled.values())
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self._changes or self._creations)
 
     @property
     def ends_order(self) -> bool:
         """Whether nothing but carts stays open."""
         return not (self._creations or self._staying())
 
-    def fence(self) -> Operations:
-        """Return operations that fail if the order has changed, and give it a new version."""
-        return [
-            calls.amend(reservation, reservation.lines, if_version=reservation.version)
-            for reservation in self.stock.open
-        ]
-
-    def without_memo(self) -> Operations:
-        return self._changes + self._creations
-
-    def operations(self) -> Operations:
-        """Return the operations, and any that bring the memo up to date."""
+    def operations(self, memo: Memo | None) -> Operations:
+        """Return the operations, with those that store a new memo."""
+        if memo is None:
+            return self._changes + self._creations
+        data = memo.encode()
+        updates = [set_memo(holder, data) for holder in self._memo_holders()]
         if self.ends_order:
-            # Reservations that end together are archived together, so they stay out of the memo.
-            holders = [each.id for each in self.stock.open if each.state != "held"]
-            memo = self._next_memo(holders, ending=[], last_parcels=())
-            return [set_memo(holder, memo) for holder in holders if memo] + self._changes
-        holders = self._staying()
-        memo = self._next_memo(holders, self._ending, self._last_parcels)
-        if not memo:
-            return self.without_memo()
-        operations = self._changes + [set_memo(holder, memo) for holder in holders]
+            return updates + self._changes  # An ended reservation cannot get a memo.
+        operations = self._changes + updates
         for creation in self._creations:
-            operations += [creation, set_memo(None, memo)]
+            operations += [creation, set_memo(None, data)]
         return operations
+
+    def next_memo(self) -> Memo | None:
+        """Return the memo that invariant 6 requires, or None if no new one is needed."""
+        order = self.order
+        uncovered = self._uncovered()
+        carried = order.shipped + self.shipped
+        for reservation in uncovered:
+            carried += negated(reservation.fulfilled + self._fulfilled.get(reservation.id, ()))
+        memo = replace(
+            order.memo,
+            carried=tuple((line.sku, line.quantity, line.location) for line in summed(carried)),
+            reversals_to=order.reversals_to,
+            dispute=order.dispute,
+        )
+        if memo == Memo():
+            return None  # The open reservations show everything, as they do for most orders.
+        outdated_holders = set(self._memo_holders())
+        if memo == order.memo:
+            outdated_holders -= set(order.memo_holders)
+        if not (outdated_holders or self._creations):
+            return None
+        open_ids = tuple(sorted(reservation.id for reservation in uncovered))
+        return replace(memo, number=memo.number + 1, last_id=order.last_id, open_ids=open_ids)
+
+    def _uncovered(self) -> list[Reservation]:
+        """Return the reservations whose shipped units the next memo leaves out."""
+        reservations = [*self.order.open, *self.order.spare_carts]
+        if self.ends_order:
+            return reservations  # Those that end together are archived together.
+        return [reservation for reservation in reservations if self.lines_of(reservation)]
+
+    def _memo_holders(self) -> list[int]:
+        if self.ends_order:
+            return [row.id for row in self.order.open if row.state != "held"]
+        return self._staying()
 
     def _staying(self) -> list[int]:
         """Return the existing reservations that will be committed or waiting."""
         return [
             reservation.id
-            for reservation in self.stock.open
-            if reservation.id not in self._ending
+            for reservation in self.order.open
+            if self.lines_of(reservation)
             if reservation.state != "held" or reservation.id in self._committing
         ]
-
-    def _next_memo(self, holders: list[int], ending: list[int], last_parcels: Basket) -> bytes:
-        """Return the encoded memo, or nothing if the holders need no new one."""
-        stock = self.stock
-        carried = stock.shipped + last_parcels
-        open_ids = []
-        for reservation in stock.reservations:
-            if is_open(reservation) and reservation.id not in ending:
-                open_ids.append(reservation.id)
-                carried += negated(reservation.fulfilled)
-        memo = msgspec.structs.replace(
-            stock.memo,
-            carried=tuple((line.sku, line.quantity, line.location) for line in summed(carried)),
-            reversals_to=stock.reversals_to,
-            dispute=stock.dispute,
-        )
-        if memo == Memo():
-            return b""  # The open reservations show everything, as they do for most orders.
-        if memo == stock.memo and not self._creations and set(holders) <= set(stock.memo_holders):
-            return b""
-        memo = msgspec.structs.replace(
-            memo, number=memo.number + 1, last_id=stock.last_id, open_ids=tuple(open_ids)
-        )
-        return memo.encode()

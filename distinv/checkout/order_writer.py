@@ -6,10 +6,12 @@ from contextlib import suppress
 
 from distinv.api import calls
 from distinv.api.backend import Backend
+from distinv.checkout.memo import Memo
 from distinv.checkout.order_change import Operations, OrderChange
-from distinv.checkout.order_stock import OrderStock, lines_of, read_reservations
+from distinv.checkout.orders import Order, lines_of, read_reservations
 from distinv.errors import (
     IdempotencyKeyReused,
+    InsufficientStock,
     Rejected,
     TooManyLines,
     UnknownReservation,
@@ -19,72 +21,95 @@ from distinv.model import Receipt
 
 
 class Overtaken(Exception):
-    """The order has changed since it was read."""
+    """The order may have changed since it was read."""
 
 
 class OrderWriter:
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, order: Order) -> None:
         self._backend = backend
+        self.order = order
+        """The order after the last command. Its receipt saves reading a long order again."""
         self.last_seq = 0
         """The seq of the last command that this writer has applied."""
         self.has_changed_stock = False
 
-    async def send(
-        self, change: OrderChange, *, renews: bool = False, needs_memo: bool = True
-    ) -> None:
-        """Apply a change, or raise Overtaken. With `renews`, even an empty one is sent."""
-        plain = change.without_memo()
+    async def send(self, change: OrderChange, *, needs_memo: bool = True) -> Receipt | None:
+        """Apply a change, or raise Overtaken. Return None if there was nothing to send."""
         try:
-            await self._send_fenced(change, change.operations(), renews)
-        except (VersionMismatch, TooManyLines):
-            # Servers before protocol 7 have no memos, and that of a huge order may not fit.
-            if needs_memo and plain and not change.ends_order:
-                await self._try_to_merge(change.stock)
+            return await self._apply(change, change.next_memo())
+        except (VersionMismatch, TooManyLines) as error:
+            if change.happened and isinstance(error, VersionMismatch):
                 raise
-            await self._send_fenced(change, plain, renews)
-        if plain:
-            self.has_changed_stock = True
+            # Servers before protocol 7 have no memos, and that of a huge order may not fit.
+            if needs_memo and not change.is_empty and not change.ends_order:
+                await self._try_to_merge()
+                raise
+            return await self._apply(change, memo=None)
 
-    async def _try_to_merge(self, stock: OrderStock) -> None:
+    async def renew_versions(self) -> None:
+        """Give the open reservations new versions, unless this writer's last command has."""
+        if any(reservation.version != self.last_seq for reservation in self.order.open):
+            receipt = await self._send_if_unchanged([])
+            self.order = self.order.after(receipt, shipped=(), memo=None)
+
+    async def _try_to_merge(self) -> None:
         """Turn several carts into one reservation, which needs no memo, and raise Overtaken."""
-        committed = [each for each in stock.open if each.state == "committed"]
-        if len(committed) < 2 or any(each.fulfilled for each in committed[1:]):
+        committed = [row for row in self.order.open if row.state == "committed"]
+        if len(committed) < 2 or any(row.fulfilled for row in committed[1:]):
             return
         first, *others = committed
-        change = OrderChange(stock)
+        change = OrderChange(self.order)
         for reservation in others:
-            change.keep(reservation, ())
-        change.keep(first, lines_of(committed))
-        await self._send_fenced(change, change.without_memo(), renews=False)
-        self.has_changed_stock = True
+            change.set_lines(reservation, ())
+        change.set_lines(first, lines_of(committed))
+        await self._apply(change, memo=None)
         raise Overtaken
 
-    async def _send_fenced(self, change: OrderChange, operations: Operations, renews: bool) -> None:
-        stock = change.stock
-        if not (operations or (renews and stock.open)):
-            return
+    async def _apply(self, change: OrderChange, memo: Memo | None) -> Receipt | None:
+        operations = change.operations(memo)
+        if not operations:
+            return None
+        receipt = await self._send_if_unchanged(operations)
+        self.order = self.order.after(receipt, change.shipped, memo)
+        if not change.is_empty:
+            self.has_changed_stock = True
+        return receipt
+
+    async def _send_if_unchanged(self, operations: Operations) -> Receipt:
+        """Send a command under the conditions of invariant 1."""
+        if self.order.has_unread_ids:
+            await self._check_unchanged()
+        fence = [calls.amend(row, row.lines, if_version=row.version) for row in self.order.open]
         try:
-            if stock.open:
-                receipt = await self._backend.send(calls.execute(change.fence() + operations), None)
+            if fence:
+                receipt = await self._backend.send(calls.execute(fence + operations), None)
             else:
-                receipt = await self._send_with_key(stock, operations)
+                receipt = await self._send_with_key(operations)
+        except InsufficientStock:
+            # The fence has held, but a new cart may have the goods. Look for one only at first,
+            # or every short parcel would read the whole order.
+            if not self.last_seq:
+                await self._check_unchanged()
+            raise
         except (Rejected, UnknownReservation):
-            await self._check_unchanged(stock)
+            await self._check_unchanged()
             raise
         self.last_seq = receipt.seq
+        return receipt
 
-    async def _send_with_key(self, stock: OrderStock, operations: Operations) -> Receipt:
+    async def _send_with_key(self, operations: Operations) -> Receipt:
         """Send a command for an order that has no open reservation, and thus no version."""
-        key = stock.next_key
+        key = self.order.next_key
         while True:
             with suppress(IdempotencyKeyReused):
                 command = calls.execute(operations, idempotency_key=key)
                 receipt = await self._backend.send(command, None)
                 if not receipt.replayed:
                     return receipt
-            await self._check_unchanged(stock)
+            await self._check_unchanged()
             key += "+"  # The key has outlived its reservation, as it may after a salvage.
 
-    async def _check_unchanged(self, stock: OrderStock) -> None:
-        if await read_reservations(self._backend, stock.reference) != stock.reservations:
+    async def _check_unchanged(self) -> None:
+        reservations = await read_reservations(self._backend, self.order.reference)
+        if {row.id: row for row in reservations} != self.order.reservations:
             raise Overtaken

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Literal, TypeAlias
 from uuid import UUID
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from distinv._util.pickles import load_older_pickles
 from distinv.api.arguments import flag, time_us_of
-from distinv.checkout.baskets import Basket, basket_of, without
+from distinv.checkout.baskets import Basket, basket_of, joined, outstanding, summed
 from distinv.errors import InvalidRequest
 from distinv.model import Lines
 
@@ -48,77 +48,108 @@ class OrderStatus:
 
 
 @frozen
-class Shipment:
-    """All units of an order that had left at some time, including those of earlier parcels."""
+class Parcel:
+    """Units that have left together."""
 
-    total: Basket
+    lines: Basket
     time_us: int | None
 
     @classmethod
-    def of(cls, lines: Lines, occurred_at: datetime | None) -> Shipment:
+    def of(cls, lines: Lines, occurred_at: datetime | None) -> Parcel:
         return cls(basket_of(lines), None if occurred_at is None else time_us_of(occurred_at))
+
+
+def contents_of(parcels: Iterable[Parcel]) -> Basket:
+    return summed(joined(parcel.lines for parcel in parcels))
+
+
+def without_skus(parcels: Iterable[Parcel], skus: Collection[str]) -> list[Parcel]:
+    remaining = []
+    for parcel in parcels:
+        if lines := tuple(line for line in parcel.lines if line.sku not in skus):
+            remaining.append(Parcel(lines, parcel.time_us))
+    return remaining
+
+
+@frozen(kw_only=True)
+class Rules:
+    """The differences between the two kinds of statement, `REQUEST` and `REPORT`."""
+
+    parcels_are_facts: bool
+    """Whether parcels are booked whatever the stock, and without the five-minute rule."""
+    is_current: bool
+    """Whether the statement is newer than the order's last change, and so no late repetition."""
+    precedes_payment: bool
+    """Whether the shop has yet to accept the order, so that the safety stock applies."""
+
+
+REQUEST = Rules(parcels_are_facts=False, is_current=False, precedes_payment=True)
+"""`reserve`, `cancel`, `ship`, and a `PUT` without `if_version`."""
+REPORT = Rules(parcels_are_facts=True, is_current=True, precedes_payment=False)
+"""The shop's answer to a reconciler."""
 
 
 @frozen
 class Statement:
     """The present state of an order, according to its shop."""
 
+    rules: Rules
     lines: Basket | None
     """All units, including shipped ones. Empty cancels the rest, and None leaves it as it is."""
-    shipments: tuple[Shipment, ...] = ()
-    """The shipments, oldest first."""
+    parcels: tuple[Parcel, ...] = ()
+    """Everything that has left, oldest first."""
     is_placed: bool = False
     may_wait: bool = False
     read_at: int | None = None
-    """For an answer to a reconciler, a seq that was current before the shop was asked."""
+    """For a report, a seq that was current before the shop was asked."""
     grace_from_us: int | None = None
     """A basket that has changed after this time is not corrected."""
+    shipped: Basket = field(init=False)
+    """The total of the parcels."""
+
+    @shipped.default
+    def _add_up_parcels(self) -> Basket:
+        return contents_of(self.parcels)
 
     @property
-    def is_answer(self) -> bool:
-        return self.read_at is not None
+    def all_units(self) -> Basket:
+        """The units that have left, and those that are still to leave."""
+        return self.shipped + outstanding(self.lines or (), self.shipped)
 
     @property
-    def shipped(self) -> Basket:
-        return self.shipments[-1].total if self.shipments else ()
+    def needs_booked_times(self) -> bool:
+        """Whether to spend a query on the times of the booked parcels, to match or check them."""
+        if self.rules.is_current:
+            return any(parcel.time_us is not None for parcel in self.parcels)
+        return len(self.parcels) > 1
 
 
-def statement_of(
-    status: OrderStatus, read_at: int | None = None, grace_from_us: int | None = None
-) -> Statement:
+def request_of(status: OrderStatus) -> Statement:
     """Validate and convert a status other than `pending`."""
     lines: Basket = ()
     if status.state != "cancelled":
         assert status.lines is not None
         lines = basket_of(status.lines)
-    shipments = _shipments_of(status.parcels)
-    latest = Shipment.of(lines if status.state == "shipped" else status.shipped, status.occurred_at)
-    in_parcels = shipments[-1].total if shipments else ()
-    if without(latest.total, in_parcels):
-        shipments.append(latest)
-    return Statement(
-        lines,
-        tuple(shipments),
-        is_placed=status.state == "placed" and bool(lines),
-        may_wait=status.preorder,
-        read_at=read_at,
-        grace_from_us=grace_from_us,
-    )
+    parcels = _parcels_of(status.parcels)
+    total = Parcel.of(lines if status.state == "shipped" else status.shipped, status.occurred_at)
+    if unlisted := outstanding(total.lines, contents_of(parcels)):
+        parcels.append(Parcel(unlisted, total.time_us))
+    is_placed = status.state == "placed" and bool(lines)
+    return Statement(REQUEST, lines, tuple(parcels), is_placed, may_wait=status.preorder)
 
 
-def _shipments_of(parcels: Sequence[tuple[datetime, Lines]]) -> list[Shipment]:
-    dated = []
-    for parcel in parcels:
-        if not isinstance(parcel, tuple | list) or len(parcel) != 2:
-            raise InvalidRequest(f"A parcel must be a pair (time, lines), not {parcel!r:.60}.")
-        occurred_at, lines = parcel
-        dated.append((time_us_of(occurred_at), basket_of(lines)))
-    shipments = []
-    total: Basket = ()
-    for time_us, contents in sorted(dated, key=lambda parcel: parcel[0]):
-        total += contents
-        shipments.append(Shipment(total, time_us))
-    return shipments
+def report_of(status: OrderStatus, read_at: int, grace_from_us: int | None) -> Statement:
+    return evolve(request_of(status), rules=REPORT, read_at=read_at, grace_from_us=grace_from_us)
+
+
+def _parcels_of(pairs: Sequence[tuple[datetime, Lines]]) -> list[Parcel]:
+    parcels = []
+    for pair in pairs:
+        if not isinstance(pair, tuple | list) or len(pair) != 2:
+            raise InvalidRequest(f"A parcel must be a pair (time, lines), not {pair!r:.60}.")
+        occurred_at, lines = pair
+        parcels.append(Parcel(basket_of(lines), time_us_of(occurred_at)))
+    return sorted(parcels, key=lambda parcel: parcel.time_us or 0)
 
 
 load_older_pickles(globals())

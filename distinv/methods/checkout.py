@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from distinv.api.backend import backend_of
 from distinv.checkout import CheckoutSteps, OrderNumber, OrderStatus
 from distinv.methods.async_inventory import AsyncInventory
-from distinv.model import MAIN, Lines
+from distinv.model import MAIN, Line, Lines
 
 
 class Checkout:
@@ -43,7 +43,9 @@ class Checkout:
             )
         self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep, since)
 
-    async def reserve(self, order: OrderNumber, lines: Lines, *, preorder: bool = False) -> None:
+    async def reserve(
+        self, order: OrderNumber, lines: Lines, *, preorder: bool = False
+    ) -> tuple[Line, ...]:
         """Reserve exactly these goods for an order, in place of its earlier basket.
 
         A delayed command cannot overwrite a later reservation, and a cancelled task needs no
@@ -56,12 +58,15 @@ class Checkout:
             preorder: Reserve the available units, and wait for the others at the first of the
                 `locations`. `reconcile` reserves those when they have all arrived.
 
+        Returns:
+            The reserved lines with their locations. Shipped and waiting units are not included.
+
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.
             ReservationClosed: The lines lack units that are already shipped.
             UnknownItem: An item does not exist.
         """
-        await self._steps.reserve(order, lines, preorder)
+        return await self._steps.reserve(order, lines, preorder)
 
     async def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved.
@@ -122,8 +127,11 @@ class Checkout:
 
         An order is open if it has reserved goods or waits for goods. Several reconcilers may run at
         once. An answer is discarded if the order has changed since the run began. An order that
-        needs no correction costs no query of its own, or two if it has shipped something. The grace
-        period is measured by this machine's clock.
+        needs no correction costs no query of its own, or about three if it has shipped something.
+        The grace period is measured by this machine's clock, and does not delay a parcel.
+
+        All parcels are booked first, with their exact times and whatever the stock. Anything that
+        suggests a wrong stock is logged as a warning to `distinv.client`.
 
         Args:
             status_of: A function from an order number, as a string, to its committed status. It

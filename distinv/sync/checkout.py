@@ -9,7 +9,7 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.checkout import CheckoutSteps, OrderNumber, OrderStatus
 from distinv.methods.blocking_methods import BlockingInventory
-from distinv.model import MAIN, Lines
+from distinv.model import MAIN, Line, Lines
 
 
 class Checkout:
@@ -32,9 +32,11 @@ class Checkout:
         self._inventory = inventory  # A client closes when it is no longer referenced.
         self._steps = CheckoutSteps(backend_of(inventory), shop, locations, keep, since)
 
-    def reserve(self, order: OrderNumber, lines: Lines, *, preorder: bool = False) -> None:
-        """Reserve exactly these goods for an order, in place of its earlier basket."""
-        run_now(self._steps.reserve(order, lines, preorder))
+    def reserve(
+        self, order: OrderNumber, lines: Lines, *, preorder: bool = False
+    ) -> tuple[Line, ...]:
+        """Reserve exactly these goods for an order, and return them with their locations."""
+        return run_now(self._steps.reserve(order, lines, preorder))
 
     def available(self, order: OrderNumber | None, sku: str) -> int:
         """Return the units that an order can get, including those that it has reserved."""

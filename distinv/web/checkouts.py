@@ -16,11 +16,15 @@ from attrs import frozen
 
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
+from distinv.api.caller_warnings import LOGGER
 from distinv.api.memos import WithMemo
 from distinv.checkout import CheckoutSteps, OrderStatus
-from distinv.checkout.order_stock import lines_of, read_order
-from distinv.checkout.settlement import Settlement, Shop
-from distinv.checkout.statements import Statement, statement_of
+from distinv.checkout.baskets import summed
+from distinv.checkout.context import Shop
+from distinv.checkout.doubts import warn_of_short_orders
+from distinv.checkout.orders import lines_of, read_order
+from distinv.checkout.settlement import Settlement
+from distinv.checkout.statements import Statement, report_of, request_of
 from distinv.checkout.steps import grace_us_of
 from distinv.checkout.supply import Supply
 from distinv.errors import InvalidRequest, OutcomeUnknown, TooManyKeys, Unavailable
@@ -29,6 +33,7 @@ from distinv.web.operations import Call, operation
 from distinv.web.requests import Lines, Seq, python_lines
 
 GRACE_S = 900.0
+_WARNING_BYTES = 2_500
 
 _REPEAT_ADVICE = "The order may have been changed, fully or in part. Send the same request again."
 
@@ -64,6 +69,7 @@ class CheckoutStatus(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     if_version: Seq | None = None
     """A `version` that was read before the shop looked up the order. It makes the request a
     reconciler's answer, which fails with `stale_version` if the order has changed since.
+    Its parcels are booked whatever the stock.
     """
     grace: Annotated[float, msgspec.Meta(ge=0)] | None = None
     """Seconds after an order's last change in which its basket is not corrected. Requires
@@ -85,6 +91,8 @@ class CheckoutOrder:
     waiting: Mapping[str, int]
     shipped: Mapping[str, int]
     """Returned units count as shipped, but those of an undone shipment do not."""
+    reserved_lines: tuple[Line, ...]
+    """The `reserved` units with their locations. Pick the goods there, and save these lines."""
 
 
 @frozen
@@ -112,20 +120,23 @@ async def list_checkouts(call: Call) -> OpenCheckouts:
     """List all orders of a shop that have reserved goods or wait for goods."""
     listed = await _steps(call).open_orders()
     orders = [_open_checkout(order, rows) for order, rows in listed.orders.items()]
+    await _check_levels(call, listed.reservations)
+    _limit_warnings(call)
     return OpenCheckouts(listed.read_at, tuple(orders))
 
 
 @operation("GET", "/checkouts/{shop}/{order}")
 async def get_checkout(call: Call) -> CheckoutOrder:
     """Return the reserved, waiting and shipped units of an order."""
-    stock = await read_order(backend_of(call.client), _steps(call).reference(call.name))
+    order = await read_order(backend_of(call.client), _steps(call).reference(call.name))
     return CheckoutOrder(
         order=call.name,
-        reference=stock.reference,
-        version=stock.version,
-        reserved=_units_in("committed", stock.open),
-        waiting=_units_in("waiting", stock.open),
-        shipped=_units_of(stock.shipped),
+        reference=order.reference,
+        version=order.version,
+        reserved=_units_in("committed", order.open),
+        waiting=_units_in("waiting", order.open),
+        shipped=_units_of(order.shipped),
+        reserved_lines=summed(order.committed_lines),
     )
 
 
@@ -143,6 +154,8 @@ async def put_checkout(call: Call, body: CheckoutStatus) -> CheckoutOrder:
     settlement = Settlement(_shop(call, body), reference, _statement(call, body))
     try:
         await settlement.run()
+        if body.if_version is not None:
+            await _check_levels(call, settlement.order.open)
         return await get_checkout(call)
     except OutcomeUnknown as error:
         # The error's key would give the outcome of only one of the request's commands.
@@ -151,6 +164,27 @@ async def put_checkout(call: Call, body: CheckoutStatus) -> CheckoutOrder:
         if settlement.has_changed_stock:  # Status 503 would claim that nothing was applied.
             raise OutcomeUnknown(_REPEAT_ADVICE) from error
         raise
+    finally:
+        _limit_warnings(call)
+
+
+async def _check_levels(call: Call, reservations: Iterable[Reservation]) -> None:
+    committed = [reservation for reservation in reservations if reservation.state == "committed"]
+    supply = Supply(backend_of(call.client), locations=())
+    levels = await supply.levels(supply.candidates(lines_of(committed)))
+    warn_of_short_orders(committed, levels)
+
+
+def _limit_warnings(call: Call) -> None:
+    """Shorten the warnings, because proxies reject a response whose headers exceed 4 kB."""
+    size = 0
+    for index, warning in enumerate(call.warnings):
+        size += len(warning)
+        if size > _WARNING_BYTES:
+            for omitted in call.warnings[index:]:
+                LOGGER.warning("%s", omitted)
+            call.warnings[index:] = ["Further warnings are in the log of `distinv web`."]
+            return
 
 
 def _steps(call: Call) -> CheckoutSteps:
@@ -174,10 +208,10 @@ def _statement(call: Call, body: CheckoutStatus) -> Statement:
         preorder=body.preorder,
     )
     if body.if_version is None:
-        return statement_of(status)
+        return request_of(status)
     grace_us = grace_us_of(GRACE_S if body.grace is None else body.grace)
     grace_from_us = backend_of(call.client).clock_us() - grace_us if grace_us else None
-    return statement_of(status, body.if_version, grace_from_us)
+    return report_of(status, body.if_version, grace_from_us)
 
 
 def _open_checkout(order: str, rows: list[WithMemo]) -> OpenCheckout:

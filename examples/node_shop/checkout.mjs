@@ -5,6 +5,7 @@ import { checkoutUrl, headers, since } from "./settings.mjs"
 async function request(url, options) {
   const response = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(30_000) })
   const result = await response.json()
+  if (response.headers.has("Distinv-Warning")) console.warn(response.headers.get("Distinv-Warning"))
   if (response.ok || result.code === "stale_version") return result
   throw Object.assign(new Error(`${url}: ${result.detail}`), result)
 }
@@ -14,16 +15,16 @@ function put(number, status) {
   return request(`${checkoutUrl}/${encodeURIComponent(number)}`, { method: "PUT", body })
 }
 
-export const pay = (number, lines, card) => withLock(number, async () => {
+export const pay = (number, basket, card) => withLock(number, async () => {
   if (await findOrder(number)) return // An earlier click has placed the order.
-  const { version } = await put(number, { state: "placed", lines })
-  if (await charge(card)) await saveOrder(number, { state: "placed", lines })
+  const { version, reserved_lines: lines } = await put(number, { state: "placed", lines: basket })
+  if (await charge(card)) await saveOrder(number, { state: "placed", lines }) // With locations.
   else await put(number, { state: "cancelled", if_version: version, grace: 0 })
 })
 
 export async function reconcile(onError) {
   const { version, orders } = await request(checkoutUrl) // Read this before any order.
-  const numbers = new Set([...orders.map((open) => open.order), ...(await openAndRecentOrders())])
+  const numbers = new Set([...(await openAndRecentOrders()), ...orders.map((open) => open.order)])
   for (const number of numbers) {
     const order = await withLock(number, () => findOrder(number)) // This waits for `pay`.
     const status = order ?? { state: "cancelled" }

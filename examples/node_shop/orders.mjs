@@ -29,10 +29,13 @@ export async function saveOrder(number, order) {
   rows = changed
 }
 
+/** Shipped orders come first, so that no open order reserves goods that have left. */
 export async function openAndRecentOrders() {
-  const numbers = []
+  const finished = []
+  const open = []
   for (const [number, { order, changedAt }] of rows) {
-    if (order.state === "placed" || changedAt > Date.now() - DAY_MS) numbers.push(number)
+    if (order.state === "placed") open.push(number)
+    else if (changedAt > Date.now() - DAY_MS) finished.push(number)
   }
-  return numbers
+  return [...finished, ...open]
 }

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import anyio
 import pytest
-from support.checkout_shop import Clock, archive, mugs
+from support.checkout_shop import archive, mugs
 
 import distinv
 from distinv import (
@@ -21,16 +21,11 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
-from distinv.checkout.order_stock import OrderStock
+from distinv.checkout.orders import Order
 from distinv.sync import Checkout
 from distinv.testing import MemoryCluster, jumping_clock
 
 VASE = {"VASE": 1}
-
-
-@pytest.fixture
-def clock():
-    return Clock()
 
 
 @pytest.fixture
@@ -260,7 +255,7 @@ def test_rest_of_a_partly_shipped_order_can_be_replaced(store, checkout, clock):
 
 
 def test_reserve_skips_a_key_that_has_no_reservation(store, checkout):
-    store.receive(VASE, idempotency_key=OrderStock(checkout.reference(1), (), ()).next_key)
+    store.receive(VASE, idempotency_key=Order(checkout.reference(1)).next_key)
     checkout.reserve(1, {"MUG": 1})
     assert mugs(store) == (5, 1)
 

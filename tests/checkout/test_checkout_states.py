@@ -5,14 +5,13 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 import pytest
-from support.checkout_shop import Clock, archive, mugs
+from support.checkout_shop import answer, archive, count, mugs
 from support.order_histories import RandomShop
 from support.sweeps import sweep
 
 from distinv import (
     InsufficientStock,
     InvalidRequest,
-    InventoryStore,
     Line,
     OrderStatus,
     ReservationClosed,
@@ -20,43 +19,13 @@ from distinv import (
     VersionMismatch,
     calls,
 )
-from distinv.api.backend import backend_of
-from distinv.inventory.protocol.commands import SetMemo
+from distinv.api.backend import ServerProtocols, backend_of
+from distinv.inventory.protocol.commands import Command
 from distinv.sync import Checkout
 
 ONE = {"MUG": 1}
 TWO = {"MUG": 2}
 THREE = {"MUG": 3}
-
-
-@pytest.fixture
-def clock():
-    return Clock()
-
-
-@pytest.fixture
-def store(clock):
-    with InventoryStore(clock=clock) as store:
-        store.put_item("MUG")
-        store.put_item("LAMP")
-        store.receive({"MUG": 5})
-        yield store
-
-
-@pytest.fixture
-def checkout(store, clock):
-    return Checkout(store, "web", since=clock.later())
-
-
-def answer(checkout, *arguments, **facts):
-    """Run the reconciler with this status of order 1, and raise that order's error."""
-    answers = {"1": OrderStatus(*arguments, **facts)}
-    try:
-        return checkout.reconcile(
-            lambda number: answers.get(number, OrderStatus("pending")), orders=[1], grace=0
-        )
-    except ExceptionGroup as group:
-        raise group.exceptions[0] from None
 
 
 @pytest.mark.parametrize("seed", sweep(range(200), default=4, always=[3]))
@@ -157,7 +126,7 @@ def test_released_cart_does_not_make_an_archived_parcel_look_new(store, checkout
 
 
 def test_order_whose_memo_does_not_fit_ships_but_is_not_reopened(store, checkout, monkeypatch):
-    monkeypatch.setattr("distinv.checkout.order_stock.MEMO_BYTES", 1)
+    monkeypatch.setattr("distinv.checkout.memo.MEMO_BYTES", 1)
     checkout.reserve(1, ONE)
     checkout.ship(1, ONE)
     checkout.ship(1, TWO)
@@ -184,13 +153,6 @@ def test_parcel_is_booked_although_the_rest_is_lacking(store, checkout):
 
 
 # --- locations --------------------------------------------------------------------------------
-
-
-@pytest.fixture
-def chain(store, clock):
-    store.put_location("north", sellable=True)
-    store.receive({"MUG": 5}, location="north")
-    return Checkout(store, "web", locations=["main", "north"], since=clock.later())
 
 
 def test_parcel_is_not_booked_again_at_another_location(store, chain):
@@ -224,11 +186,6 @@ def test_preorder_with_a_location_keeps_waiting_there(store, chain):
 
 
 # --- counts -----------------------------------------------------------------------------------
-
-
-def count(store, clock, units, location="main"):
-    clock.later()
-    store.set_on_hand("MUG", units, location=location, reason="count", force=True)
 
 
 def test_each_parcel_is_compared_with_the_count(store, checkout, clock):
@@ -439,12 +396,13 @@ def test_status_that_was_pickled_without_the_newer_fields_loads():
 
 def test_servers_without_memos_serve_what_they_served_before(store, checkout, clock, monkeypatch):
     async def send_to_old_servers(call, timeout):
-        if any(isinstance(operation, SetMemo) for operation in call.operations):
+        if Command(call.operations).protocol > 6:
             raise VersionMismatch
         return await send(call, timeout)
 
     send = backend_of(store).send
     monkeypatch.setattr(backend_of(store), "send", send_to_old_servers)
+    monkeypatch.setattr(backend_of(store), "server_protocols", lambda: ServerProtocols(6, 6))
     for _ in range(2):
         store.reserve(ONE, reference=checkout.reference(1))
     checkout.reserve(1, TWO)
@@ -456,24 +414,6 @@ def test_servers_without_memos_serve_what_they_served_before(store, checkout, cl
     assert mugs(store) == (2, 0)
     with pytest.raises(VersionMismatch):
         checkout.reserve(1, {"MUG": 4})
-
-
-@pytest.fixture
-def requests_of(store, monkeypatch):
-    requests = []
-
-    def counting(method):
-        return lambda *arguments: requests.append(method) or method(*arguments)
-
-    def requests_of(call, *arguments, **options):
-        requests.clear()
-        call(*arguments, **options)
-        return len(requests)
-
-    backend = backend_of(store)
-    monkeypatch.setattr(backend, "send", counting(backend.send))
-    monkeypatch.setattr(backend, "query", counting(backend.query))
-    return requests_of
 
 
 @pytest.mark.parametrize("length", [5, 200])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from distinv import calls
+from distinv import OrderStatus, calls
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.model import datetime_of
@@ -31,3 +31,24 @@ def archive(store, clock, seq=None):
 def mugs(store, location="main"):
     level = store.level("MUG", location)
     return level.on_hand, level.committed
+
+
+def net(store, location="main", sku="MUG"):
+    level = store.level(sku, location)
+    return level.on_hand - level.shortfall
+
+
+def count(store, clock, units, location="main"):
+    clock.later()
+    store.set_on_hand("MUG", units, location=location, reason="count", force=True)
+
+
+def answer(checkout, *arguments, **facts):
+    """Run the reconciler with this status of order 1, and raise that order's error."""
+    answers = {"1": OrderStatus(*arguments, **facts)}
+    try:
+        return checkout.reconcile(
+            lambda number: answers.get(number, OrderStatus("pending")), orders=[1], grace=0
+        )
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None

@@ -25,7 +25,7 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
-from support.checkout_shop import Clock, archive
+from support.checkout_shop import Clock, archive, net
 
 SKUS = ("MUG", "VASE")
 
@@ -294,16 +294,16 @@ class RandomShop:
         for number, order in self.orders.items():
             reference = f"checkout:web:{number}"
             booked = order.before_go_live + sold.get(reference, Counter())
-            assert booked <= order.shipped
-            if number in errors:
-                if number != disputed and not isinstance(errors[number], InsufficientStock):
-                    raise errors[number]
+            if number == disputed:
+                assert booked < order.shipped
                 continue
             assert booked == order.shipped
-            assert self.open_units(reference) == order.wanted
-            order.are_parcels_booked = True
-        if not errors:
-            assert Counter({sku: self.store.level(sku).on_hand for sku in SKUS}) == self.shelf
+            if number not in errors:
+                order.are_parcels_booked = True
+                assert self.open_units(reference) == order.wanted
+            elif not isinstance(errors[number], InsufficientStock):
+                raise errors[number]
+        assert Counter({sku: net(self.store, sku=sku) for sku in SKUS}) == self.shelf
         return errors
 
     def sold_by_reference(self):

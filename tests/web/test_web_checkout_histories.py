@@ -11,9 +11,10 @@ import anyio
 import pytest
 from asgi_caller import Caller
 from support.order_histories import RandomShop
+from support.parcel_histories import ParcelHistory
 from support.sweeps import sweep
 
-from distinv import InsufficientStock, OutcomeUnknown, ReservationClosed, StaleVersion
+from distinv import InsufficientStock, Line, OutcomeUnknown, ReservationClosed, StaleVersion
 from distinv.api.backend import backend_of
 from distinv.api.json_values import to_json
 from distinv.web import make_app
@@ -25,10 +26,10 @@ ERRORS = {error.code: error for error in EXPECTED}
 class HttpCheckout:
     """The methods of a blocking `Checkout`. The routes need only the backend of the store."""
 
-    def __init__(self, store, shop, since):
+    def __init__(self, store, shop, **settings):
         self.call = Caller(make_app(SimpleNamespace(_backend=backend_of(store))))
         self.path = f"/checkouts/{shop}"
-        self.since = since
+        self.settings = settings
 
     def request(self, method, path="", body=None):
         response = anyio.run(partial(self.call, method, self.path + path, to_json(body)))
@@ -37,10 +38,11 @@ class HttpCheckout:
         return response.json
 
     def put(self, number, state, **fields):
-        self.request("PUT", f"/{number}", {"state": state, "since": self.since, **fields})
+        return self.request("PUT", f"/{number}", {"state": state, **self.settings, **fields})
 
     def reserve(self, number, lines, preorder):
-        self.put(number, "placed", lines=lines, preorder=preorder)
+        order = self.put(number, "placed", lines=lines, preorder=preorder)
+        return [Line(**line) for line in order["reserved_lines"]]
 
     def cancel(self, number):
         self.put(number, "cancelled")
@@ -89,3 +91,8 @@ def can_skip(status, row):
 @pytest.mark.parametrize("seed", sweep(range(100), default=2))
 def test_books_equal_the_shelf_after_a_random_history_over_http(seed, tmp_path):
     RandomShop(seed, tmp_path, HttpCheckout).run(steps=60)
+
+
+@pytest.mark.parametrize("seed", sweep(range(50), default=1))
+def test_books_equal_the_shelves_of_two_locations_over_http(seed, tmp_path):
+    ParcelHistory(seed, tmp_path, HttpCheckout).run(steps=80)

@@ -214,6 +214,44 @@ async def test_checkout_has_the_rights_and_locations_of_its_credential(cluster, 
         assert mugs(await limited("PUT", ORDER, CANCELLED)) == [0, 0, 3]
 
 
+async def test_only_a_put_with_a_version_books_a_short_parcel(call, client):
+    order = (await call("PUT", ORDER, placed(2))).json
+    assert order["reserved_lines"] == [{"sku": "MUG", "quantity": 2, "location": "main"}]
+    shipped = placed(4, state="shipped")
+    assert (await call("PUT", ORDER, shipped)).code == "insufficient_stock"
+    assert mugs(await call("PUT", ORDER, shipped | {"if_version": order["version"]})) == [0, 0, 4]
+    assert (await client.level("MUG")).shortfall == 1
+
+
+async def test_listing_and_report_warn_of_an_order_at_a_short_level(call, client):
+    await call("PUT", ORDER, placed(2))
+    await client.purchase({"MUG": 2}, happened=True)
+    listing = await call("GET", "/checkouts/web")
+    report = await call("PUT", ORDER, placed(2, if_version=listing.json["version"]))
+    for response in listing, report:
+        assert "'checkout:web:7' may be missing" in response.headers["distinv-warning"]
+
+
+async def test_warnings_that_do_not_fit_the_headers_are_logged(call, caplog, monkeypatch):
+    monkeypatch.setattr(checkouts, "_WARNING_BYTES", 10)
+    await call("PUT", ORDER, placed(2))
+    response = await call("PUT", ORDER, placed(2, locations=["back"]))
+    assert response.headers["distinv-warning"].startswith("Further warnings")
+    assert "`locations` excludes" in caplog.text
+
+
+async def test_limited_credential_books_the_lines_at_its_locations(cluster, client):
+    claims = make_claims("shop", "read,sell", locations=["back"])
+    async with cluster.client(None, key=make_credential(KEY, claims)) as holder:
+        call = Caller(make_app(holder))
+        version = (await call("PUT", ORDER, placed(1, locations=["back"]))).json["version"]
+        lines = [{"sku": "MUG", "quantity": 4, "location": name} for name in ("main", "back")]
+        report = {"state": "shipped", "lines": lines, "locations": ["back"], "if_version": version}
+        assert (await call("PUT", ORDER, report)).status == 403
+    assert (await client.level("MUG", "back")).shortfall == 1
+    assert await client.available("MUG") == 3
+
+
 async def test_checkout_is_shared_with_origins_and_counted(call):
     response = await call("PUT", ORDER, placed(1), origin=ORIGIN)
     assert response.headers["access-control-allow-origin"] == ORIGIN

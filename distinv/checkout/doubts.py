@@ -1,0 +1,220 @@
+"""Warnings for statements that are accepted, although they suggest that the stock is wrong."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.caller_warnings import warn_caller
+from distinv.api.history.counts import latest_counts
+from distinv.api.history.reading import archived_to
+from distinv.checkout.baskets import Basket, common, located, outstanding, skus_of, without
+from distinv.checkout.context import Context
+from distinv.checkout.order_ledger import Sale
+from distinv.checkout.orders import Order
+from distinv.checkout.statements import Parcel, contents_of
+from distinv.checkout.supply import LevelKey, key_of
+from distinv.config import SECOND
+from distinv.inventory.protocol.rules import GRACE_US
+from distinv.model import Level, Receipt, Reservation
+
+_NAMES_MAX = 10
+_SAME_PARCEL_US = 12 * 3600 * SECOND
+"""A parcel's time may move this far, as from the printing of its label to its collection."""
+_SECOND_PARCEL = "If goods leave again, add them to the order's lines, and list both `parcels`."
+
+
+async def compare_with_books(context: Context, unbooked: Sequence[Parcel]) -> None:
+    """Check a statement against the order as it was read."""
+    rules = context.statement.rules
+    new_skus = skus_of(contents_of(unbooked))
+    if rules.precedes_payment:
+        _check_excluded_locations(context)
+    if rules.parcels_are_facts:
+        _check_extra_units(context, new_skus)
+    _check_unstated_units(context)
+    await _check_changed_times(context, new_skus)
+
+
+def _check_excluded_locations(context: Context) -> None:
+    order = context.order
+    statement = context.statement
+    if not statement.lines:
+        return
+    used = common(order.open_lines, order.unshipped(statement.all_units))
+    unnamed = without(used, located(statement.lines + statement.shipped))
+    excluded = [line for line in unnamed if line.location not in context.supply.locations]
+    if excluded:
+        context.warn(
+            f"the order still takes {_names(skus_of(excluded))} from its reservation at "
+            f"{excluded[0].location!r}, which `locations` excludes. To move a reservation, give "
+            "its lines a location."
+        )
+
+
+def _check_extra_units(context: Context, new_skus: set[str]) -> None:
+    statement = context.statement
+    if not statement.lines:
+        return
+    if skus := skus_of(outstanding(statement.shipped, statement.lines)) & new_skus:
+        context.warn(
+            f"the parcels have more of {_names(skus)} than the order's lines, and all of them "
+            "count as shipped. Add a replacement to the lines, or undo a duplicate parcel."
+        )
+
+
+def _check_unstated_units(context: Context) -> None:
+    """Warn if the shop seems not to know of units that are booked as shipped."""
+    order = context.order
+    statement = context.statement
+    unstated = skus_of(outstanding(order.shipped, statement.shipped))
+    returned = unstated & order.ledger.last_returns_us().keys()
+    awaits_nothing = statement.is_placed and not order.unshipped(statement.lines or ())
+    if not statement.rules.is_current:  # A late request lacks the later parcels.
+        skus = returned if awaits_nothing else set()
+    elif statement.parcels or awaits_nothing:
+        skus = unstated
+    else:  # A shop may leave its parcels to `ship`, and cancel an order that has come back.
+        skus = returned if statement.is_placed else set()
+    if skus:
+        context.warn(
+            f"more of {_names(skus)} is booked as shipped than the shop states, and those units "
+            f"are not reserved again. Undo a mistaken shipment. {_SECOND_PARCEL}"
+        )
+
+
+async def _check_changed_times(context: Context, new_skus: set[str]) -> None:
+    """Warn if a parcel counts as booked, but has another time in a way that matters."""
+    stated_times = _times_by_sku(context.statement.parcels)
+    returns_us = context.order.ledger.last_returns_us()
+    sent_again = []
+    periods: list[tuple[LevelKey, range]] = []
+    for sku, sales in _complete_sales(context.order).items():
+        if sku in new_skus or sku not in stated_times:
+            continue
+        before_first = range(min(stated_times[sku]), sales[0].time_us)
+        after_last = range(sales[-1].time_us, max(stated_times[sku]))
+        has_come_back = sku in returns_us and after_last.start <= returns_us[sku] <= after_last.stop
+        if after_last and (has_come_back or len(after_last) > _SAME_PARCEL_US):
+            sent_again.append(sku)
+        periods.append((key_of(sales[0].line), before_first))
+        periods.append((key_of(sales[-1].line), after_last))
+    if sent_again:
+        context.warn(
+            f"the parcel with {_names(sent_again)} has a later time than the one that is booked, "
+            f"but only a higher total books units. {_SECOND_PARCEL}"
+        )
+    await _check_counts_within(context, periods)
+
+
+def _times_by_sku(parcels: Iterable[Parcel]) -> dict[str, list[int]]:
+    times = defaultdict(list)
+    for parcel in parcels:
+        if parcel.time_us is not None:
+            for line in parcel.lines:
+                times[line.sku].append(parcel.time_us)
+    return times
+
+
+def _complete_sales(order: Order) -> dict[str, list[Sale]]:
+    """Return the sales of each item whose shipped units are all in the ledger, oldest first."""
+    sales = order.ledger.standing_sales()
+    incomplete = skus_of(without(order.shipped, tuple(sale.line for sale in sales)))
+    by_sku = defaultdict(list)
+    for sale in sorted(sales, key=lambda sale: sale.time_us):
+        if sale.line.sku not in incomplete:
+            by_sku[sale.line.sku].append(sale)
+    return by_sku
+
+
+async def _check_counts_within(context: Context, periods: list[tuple[LevelKey, range]]) -> None:
+    """Warn of a count between a parcel's stated and booked time, unless those are close."""
+    periods = [(key, period) for key, period in periods if len(period) > GRACE_US]
+    counts = await latest_counts(context.backend, [key for key, _ in periods]) or {}
+    skus = []
+    for key, period in periods:
+        if key in counts and period.start < counts[key].time_us <= period.stop:
+            skus.append(counts[key].sku)
+    if skus:
+        context.warn(
+            f"the parcel with {_names(skus)} is booked with another time, and a count lies "
+            "between the two. If the booked time is wrong, so is the stock: count it again."
+        )
+
+
+# --- parcels that are being booked ------------------------------------------------------------
+
+
+async def check_age_of_ledger(context: Context, parcel: Parcel) -> None:
+    """Warn of an unknown parcel that the opening stock may reflect. Only the shop can tell."""
+    page = await context.backend.query(query_builders.ledger(limit=1, read="linearizable"))
+    if parcel.time_us is None or not page.items:
+        return
+    opening = page.items[0]
+    if parcel.time_us >= time_us_of(opening.occurred_at or opening.at):
+        return
+    if not await archived_to(context.backend):
+        context.warn(
+            "booking a parcel that is older than the ledger. If the opening stock already lacked "
+            "its goods, set `since` to the time of that stock, and adjust the stock by the parcel."
+        )
+
+
+def warn_of_guess(context: Context, unreserved: Basket) -> None:
+    skus = [line.sku for line in unreserved if not line.location]
+    if skus and len(set(context.supply.locations)) > 1:
+        context.warn(
+            f"the location of {_names(skus)} is guessed among {_names(context.supply.locations)}, "
+            "because the parcel names none and has no reservation. Check the ledger, and correct "
+            "a wrong guess with a transfer. Save the lines that `reserve` returns."
+        )
+
+
+async def check_booking(context: Context, parcel: Parcel, receipt: Receipt) -> None:
+    """Warn of the effects of a parcel that was booked as a fact."""
+    keys = {key_of(line) for line in parcel.lines}
+    if short := [level.sku for level in receipt.short_levels if key_of(level) in keys]:
+        context.warn(
+            f"the parcel is booked, and leaves a shortfall of {_names(short)}. Enter the missing "
+            "delivery, or count the stock."
+        )
+    if parcel.time_us is None or parcel.time_us <= time_us_of(receipt.at) - GRACE_US:
+        return
+    # Unlike the receipt, this query also knows the lines of open stocktakes.
+    counts = await latest_counts(context.backend, sorted(keys)) or {}
+    if absorbed := [count.sku for count in counts.values() if count.time_us > parcel.time_us]:
+        context.warn(
+            f"a count of {_names(absorbed)} has absorbed a parcel that is under five minutes old. "
+            "If the shop's clock is slow, the stock is too high: set the clock, and count again."
+        )
+
+
+# --- reserved orders --------------------------------------------------------------------------
+
+
+def warn_of_short_orders(
+    reservations: Iterable[Reservation], levels: Mapping[LevelKey, Level]
+) -> None:
+    """Warn once for each short level at which some of these reservations are committed."""
+    references = defaultdict(list)
+    for reservation in reservations:
+        for line in reservation.lines:
+            if reservation.state == "committed" and levels[key_of(line)].shortfall:
+                references[key_of(line)].append(reservation.reference or "")
+    for key, orders in references.items():
+        level = levels[key]
+        warn_caller(
+            f"{level.sku!r} at {level.location!r} has a shortfall of {level.shortfall}, so the "
+            f"goods that are reserved for {_names(orders)} may be missing. Enter the missing "
+            "delivery, or check the shelf."
+        )
+
+
+def _names(names: Iterable[str]) -> str:
+    distinct = sorted(set(names))
+    text = ", ".join(f"{name!r:.80}" for name in distinct[:_NAMES_MAX])
+    if len(distinct) > _NAMES_MAX:
+        text += f" and {len(distinct) - _NAMES_MAX} more"
+    return text

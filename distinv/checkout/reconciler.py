@@ -1,0 +1,177 @@
+"""One run of the reconciler, which asks the shop about its orders and settles them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import TypeAlias
+
+from attrs import frozen
+
+from distinv.api import paging
+from distinv.api.backend import Backend
+from distinv.api.memos import WithMemo, list_with_memos
+from distinv.checkout import doubts, queues
+from distinv.checkout.baskets import is_matched_by, unlocated
+from distinv.checkout.context import Shop
+from distinv.checkout.orders import lines_of
+from distinv.checkout.settlement import Settlement
+from distinv.checkout.statements import OrderStatus, Statement, report_of
+from distinv.errors import OutcomeUnknown, StaleVersion, Unavailable
+from distinv.model import Reservation, ReservationState
+
+AskShop: TypeAlias = Callable[[str], Awaitable[OrderStatus]]
+
+
+@frozen
+class OpenOrders:
+    """The orders of a shop that have reserved goods or wait for goods."""
+
+    read_at: int
+    """The seq at which the listing began."""
+    orders: dict[str, list[WithMemo]]
+    """The committed and waiting reservations of each order, oldest first."""
+    backorders: list[Reservation]
+    """All waiting reservations, including those of others, oldest first."""
+
+    @property
+    def reservations(self) -> list[Reservation]:
+        return [row.reservation for rows in self.orders.values() for row in rows]
+
+
+async def list_open_orders(backend: Backend, prefix: str) -> OpenOrders:
+    # In this order, a backorder that is committed meanwhile cannot be missed.
+    read_at, waiting = await _list(backend, "waiting")
+    _, committed = await _list(backend, "committed")
+    rows = {row.id: row for row in waiting + committed}
+    orders: dict[str, list[WithMemo]] = {}
+    for _, row in sorted(rows.items()):
+        reference = row.reservation.reference or ""
+        if reference.startswith(prefix):
+            orders.setdefault(reference.removeprefix(prefix), []).append(row)
+    return OpenOrders(read_at, orders, [row.reservation for row in waiting])
+
+
+async def _list(backend: Backend, state: ReservationState) -> tuple[int, list[WithMemo]]:
+    """Return the seq of the first page, and the rows of all pages."""
+    pages = [page async for page in paging.pages(backend, partial(list_with_memos, state))]
+    return pages[0].as_of, [row for page in pages for row in page]
+
+
+class _Outage(Exception):
+    """Ends a run, because every further order would wait for the timeout too."""
+
+
+class Reconciliation:
+    def __init__(self, shop: Shop, prefix: str, ask: AskShop, grace_us: int) -> None:
+        self._shop = shop
+        self._prefix = prefix
+        self._ask = ask
+        self._grace_us = grace_us
+        self._settlements: dict[str, Settlement] = {}
+        self._to_reserve: list[str] = []
+        self._preorders: dict[str, Statement] = {}
+        """The reports of the orders that are right but wait for goods, by reference."""
+        self._errors: list[Exception] = []
+
+    async def run(self, named: Sequence[str]) -> list[str]:
+        """Settle the open and the named orders, and return those whose stock has changed."""
+        listed = await list_open_orders(self._shop.backend, self._prefix)
+        try:
+            for number in dict.fromkeys([*listed.orders, *named]):
+                with self._working_on(number):
+                    await self._ask_and_ship(number, listed)
+            for number in self._to_reserve:  # Invariant 12.
+                with self._working_on(number):
+                    await self._settlements[number].run()
+            await self._review_levels(listed)
+        except _Outage:
+            pass
+        except Unavailable:
+            if not self._errors:  # Otherwise, this would hide the errors of the orders.
+                raise
+        if self._errors:
+            raise ExceptionGroup(
+                "Some orders are left for the next run of the reconciler", self._errors
+            )
+        return self._corrected()
+
+    async def _ask_and_ship(self, number: str, listed: OpenOrders) -> None:
+        """Do everything for an order that needs no new goods, and note what is left to do."""
+        report = await self._report_of(number, listed.read_at)
+        if report is None:
+            return
+        rows = listed.orders.get(number, [])
+        if _agrees(report, rows):
+            if any(row.reservation.state == "waiting" for row in rows):
+                self._preorders[self._prefix + number] = report
+            return
+        settlement = self._begin(number, report)
+        if not report.is_placed:
+            await settlement.run()
+            return
+        if report.parcels:
+            await settlement.book_parcels()
+        self._to_reserve.append(number)
+
+    async def _report_of(self, number: str, read_at: int) -> Statement | None:
+        grace_from_us = self._shop.backend.clock_us() - self._grace_us if self._grace_us else None
+        status = await self._ask(number)
+        if not isinstance(status, OrderStatus):
+            raise TypeError(f"The shop's function must return an OrderStatus, not {status!r:.60}.")
+        if status.state == "pending":
+            return None
+        return report_of(status, read_at, grace_from_us)
+
+    async def _serve_preorders(self, ready: list[Reservation]) -> None:
+        """Reserve the goods that have arrived, or that this run has released."""
+        for backorder in ready:
+            reference = backorder.reference or ""
+            report = self._preorders.pop(reference, None)
+            if report is not None:
+                number = reference.removeprefix(self._prefix)
+                with self._working_on(number):
+                    await self._begin(number, report).run()
+
+    async def _review_levels(self, listed: OpenOrders) -> None:
+        """Read the levels of the open orders once, to find both shortfalls and arrivals."""
+        supply = self._shop.supply
+        if self._corrected():
+            listed = await list_open_orders(supply.backend, self._prefix)
+        backorders = listed.backorders if self._preorders else []
+        waiting = lines_of(backorders)
+        lines = lines_of(listed.reservations) + waiting + unlocated(waiting)
+        levels = await supply.levels(supply.candidates(lines))
+        doubts.warn_of_short_orders(listed.reservations, levels)
+        await self._serve_preorders(queues.ready(supply, backorders, levels))
+
+    def _begin(self, number: str, report: Statement) -> Settlement:
+        self._settlements[number] = Settlement(self._shop, self._prefix + number, report)
+        return self._settlements[number]
+
+    def _corrected(self) -> list[str]:
+        return [
+            number
+            for number, settlement in self._settlements.items()
+            if settlement.has_changed_stock
+        ]
+
+    @contextmanager
+    def _working_on(self, number: str) -> Iterator[None]:
+        try:
+            yield
+        except StaleVersion:
+            pass  # The next run asks again.
+        except Exception as error:
+            error.add_note(f"While reconciling order {number}.")
+            self._errors.append(error)
+            if isinstance(error, Unavailable | OutcomeUnknown):
+                raise _Outage from error
+
+
+def _agrees(report: Statement, rows: list[WithMemo]) -> bool:
+    """Return whether the listing alone shows that an order is as the shop reports it."""
+    if report.parcels or any(row.memo or row.reservation.fulfilled for row in rows):
+        return False  # Only the ledger shows whether a shipment has been undone.
+    return is_matched_by(report.lines or (), lines_of(row.reservation for row in rows))

@@ -1,0 +1,160 @@
+"""Books parcels, each with one command.
+
+An order's reservations are the only record of its shipped units that the workers of every release
+read (invariant 6). Units that left without a reservation are therefore first *attached* to one. If
+the caller dies after that, the order is open, so the next run of the reconciler finds it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from distinv.api import calls, paging, query_builders
+from distinv.api.history.features import Feature, all_support
+from distinv.checkout import doubts, origins, repeats, reserving
+from distinv.checkout.baskets import (
+    Basket,
+    common,
+    joined,
+    outstanding,
+    shares_of,
+    skus_of,
+    unlocated,
+    without,
+)
+from distinv.checkout.context import Context
+from distinv.checkout.order_change import OrderChange
+from distinv.checkout.statements import Parcel, contents_of, without_skus
+from distinv.errors import InsufficientStock, InvalidRequest, Refused, VersionMismatch
+from distinv.inventory.protocol.rejections import Reason, error_of
+
+
+async def book_parcels(context: Context, parcels: Sequence[Parcel]) -> None:
+    if context.statement.rules.parcels_are_facts:
+        parcels = await _without_unknown_items(context, parcels)
+    for parcel in parcels:
+        await _book_acceptable_lines(context, parcel)
+
+
+async def _without_unknown_items(context: Context, parcels: Sequence[Parcel]) -> list[Parcel]:
+    """Refuse the lines of unknown items in advance, so that their parcels need not be split."""
+    lines = contents_of(parcels)
+    skus = sorted(skus_of(lines) - skus_of(context.order.open_lines))
+    unknown: set[str] = set()
+    for start in range(0, len(skus), paging.PAGE_ROWS):
+        with suppress(InvalidRequest):  # A malformed SKU is refused when its line is booked.
+            query = query_builders.unknown(skus[start : start + paging.PAGE_ROWS])
+            names = await context.backend.query(query)
+            unknown.update(names.skus)
+    if refused := [line for line in lines if line.sku in unknown]:
+        context.refuse(refused, error_of(Reason.NO_ITEM_YET, refused[0].sku))
+    return without_skus(parcels, unknown)
+
+
+async def _book_acceptable_lines(context: Context, parcel: Parcel) -> None:
+    """Book a parcel. If a reported one is refused, halve it to find the lines at fault."""
+    try:
+        await _book(context, parcel)
+    except Refused as error:
+        if len(parcel.lines) == 1 or not context.statement.rules.parcels_are_facts:
+            context.refuse(parcel.lines, error)
+            return
+        middle = len(parcel.lines) // 2
+        for half in parcel.lines[:middle], parcel.lines[middle:]:  # Invariant 10.
+            await _book_acceptable_lines(context, Parcel(half, parcel.time_us))
+
+
+async def _book(context: Context, parcel: Parcel) -> None:
+    repeats.check_is_past(context, parcel)
+    parcel = origins.as_ordered(context.order, context.statement, parcel)
+    if unreserved := without(parcel.lines, context.order.open_lines):
+        await _attach(context, Parcel(unreserved, parcel.time_us))
+    await _follow_preordered_goods(context, parcel)
+    if context.statement.rules.parcels_are_facts:
+        await _fulfill_as_fact(context, parcel)
+    else:
+        await context.writer.send(_fulfillment(context, parcel, happened=False))
+
+
+async def _follow_preordered_goods(context: Context, parcel: Parcel) -> None:
+    """Move a parcel's waiting units if their goods have only arrived at another location."""
+    if len(context.supply.locations) < 2:
+        return
+    for backorder, movable in reserving.movable_backorders(context.order, parcel.lines):
+        present = await origins.in_the_books(context.supply, Parcel(movable, parcel.time_us))
+        await reserving.reserve_elsewhere(context, backorder, without(movable, present))
+
+
+async def _attach(context: Context, unreserved: Parcel) -> None:
+    """Add units that have left to the order's reservations, or else to a new backorder."""
+    is_fact = context.statement.rules.parcels_are_facts
+    parcel = await origins.at_counted_levels(context.supply, unreserved)
+    if is_fact:
+        doubts.warn_of_guess(context, unreserved.lines)
+    # Servers without memos can serve an order that has neither corrections nor times.
+    needs_memo = bool(context.order.reversals_to) or parcel.time_us is not None
+    try:
+        change = await reserving.adding(context, parcel.lines)
+        await context.writer.send(change, needs_memo=needs_memo)
+    except InsufficientStock:
+        present = await origins.in_the_books(context.supply, parcel)
+        short = without(parcel.lines, present)
+        if short and not is_fact:
+            raise
+        await _attach_as_backorder(context, present + context.supply.at_first_location(short))
+
+
+async def _attach_as_backorder(context: Context, lines: Basket) -> None:
+    change = OrderChange(context.order)
+    change.create(calls.backorder(lines, reference=context.order.reference))
+    await context.writer.send(change)
+
+
+async def _fulfill_as_fact(context: Context, parcel: Parcel) -> None:
+    change = _fulfillment(context, parcel, happened=True)
+    try:
+        receipt = await context.writer.send(change)
+    except VersionMismatch:  # Servers before release 0.8 ship only what the stock covers.
+        if change.ends_order:
+            await _stay_open_without_memos(context)
+        await context.writer.send(_fulfillment(context, parcel, happened=False))
+        return
+    assert receipt is not None
+    await doubts.check_booking(context, Parcel(change.shipped, parcel.time_us), receipt)
+
+
+async def _stay_open_without_memos(context: Context) -> None:
+    """Reserve the rest first on servers before release 0.7, which cannot reopen an order."""
+    missing = context.order.missing(context.statement.lines or ())
+    has_memos = all_support(context.backend, Feature.REVERSALS_QUERY)  # Both came with 0.7.
+    if missing and not has_memos:
+        with suppress(Refused):  # `reserving` reports the problem after the parcel is booked.
+            await context.writer.send(await reserving.adding(context, missing))
+
+
+def _fulfillment(context: Context, parcel: Parcel, *, happened: bool) -> OrderChange:
+    """Return the change that ships a parcel whose units all have a reservation."""
+    order = context.order
+    change = OrderChange(order, happened=happened)
+    parts = shares_of([reservation.lines for reservation in order.open], parcel.lines)
+    for reservation, part in zip(order.open, parts, strict=True):
+        change.fulfill(reservation, part, parcel.time_us)
+    if context.statement.lines is not None:  # `ship` does not say which units are still wanted.
+        _release_replaced_units(change, context.statement.all_units)
+    return change
+
+
+def _release_replaced_units(change: OrderChange, all_units: Basket) -> None:
+    """Release the units in whose place goods have left from another location (invariant 11)."""
+    order = change.order
+    remaining = [change.lines_of(reservation) for reservation in order.open]
+    wanted = outstanding(all_units, order.shipped + change.shipped)
+    needed = shares_of(remaining, wanted)
+    spare = [without(lines, share) for lines, share in zip(remaining, needed, strict=True)]
+    origin_levels = {(line.sku, line.location) for line in change.shipped}
+    elsewhere = [line for line in joined(spare) if (line.sku, line.location) not in origin_levels]
+    replaced = common(tuple(elsewhere), unlocated(change.shipped))
+    for reservation, part in zip(order.open, shares_of(spare, replaced), strict=True):
+        if part:
+            change.set_lines(reservation, without(change.lines_of(reservation), part))
