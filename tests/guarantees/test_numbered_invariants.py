@@ -105,6 +105,15 @@ distinv/checkout/settlement.py
     checkout/test_checkout_states.py::test_old_answer_does_not_cancel_a_correction
  8. An unknown order is shipped only if the stock cannot reflect it.
     checkout/test_checkout_states.py::test_archived_parcel_is_not_shipped_again
+ 9. Only a higher total books units.
+    checkout/test_checkout_parcels.py::test_retry_with_a_new_time_books_nothing
+10. A reported parcel is booked whatever the stock.
+    checkout/test_checkout_parcels.py::test_short_parcel_is_booked_whole_and_once
+    checkout/test_checkout_parcels.py::test_refused_line_holds_up_no_other_item
+11. A parcel ends its reservation, wherever it is.
+    checkout/test_checkout_parcels.py::test_parcel_ends_its_reservation_elsewhere_in_the_same_command
+12. Parcels come before reservations.
+    checkout/test_checkout_parcels.py::test_run_books_all_parcels_before_it_reserves
 
 distinv/client/short_reads.py
  1. A read keeps its id on the link, and no answer completes another read.
