@@ -184,6 +184,15 @@ def utf8_path(text: str) -> Path:
     return any_path(text)
 
 
+def new_database_path(text: str) -> Path:
+    if text == "-":
+        raise argparse.ArgumentTypeError(
+            "cannot write to standard output, because the file is verified after it is written; "
+            "give a file name"
+        )
+    return utf8_path(text)
+
+
 def reads_file(options: argparse.Namespace, path: Path | None, option: str) -> bool:
     """Return whether to use the local `path` that `option` gave, rather than a cluster.
 

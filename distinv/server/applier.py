@@ -90,6 +90,14 @@ class Applier:
             return max(node.commit, node.role.leader_commit)
         return node.commit
 
+    @property
+    def is_informed(self) -> bool:
+        """Whether `known_commit` is current, because this server is serving or hears a leader."""
+        node = self._context.node
+        if type(node.role) is Follower:
+            return node.leader is not None and node.role.leader_commit > 0
+        return node.serving
+
     def check_backlog(self) -> bool:
         """Sample the store's progress, and return whether it is too far behind to serve soon."""
         node = self._context.node

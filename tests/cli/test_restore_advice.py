@@ -14,3 +14,18 @@ def test_restore_and_recover_warn_against_repeating_them_elsewhere(tmp_path, cap
     for command in ["restore", backup, "--cluster", "shop"], ["recover", "--force", "shop"]:
         assert main([*command, "--data", str(tmp_path / "node-1")]) == 0
         assert "Do not restore or recover on the other machines" in capsys.readouterr().out
+
+
+def test_restore_advises_emptying_other_machines_only_under_the_same_name(tmp_path, capsys):
+    def advice(file, directory, *options):
+        data = str(tmp_path / directory)
+        assert main(["restore", str(tmp_path / file), "--data", data, *options]) == 0
+        return capsys.readouterr().out.splitlines()[-1]
+
+    with InventoryStore(tmp_path / "stock.db") as store:
+        store.put_item("MUG")
+    assert "empty" not in advice("stock.db", "first", "--cluster", "shop")
+    assert main(["backup", str(tmp_path / "backup"), "--data", str(tmp_path / "first")]) == 0
+    assert "empty" in advice("backup", "unnamed")
+    assert "empty" in advice("backup", "named", "--cluster", "shop")
+    assert "empty" not in advice("backup", "drill", "--cluster", "drill")

@@ -7,7 +7,14 @@ from functools import partial
 
 from distinv._util.times import format_time
 from distinv.cli.connection import with_client
-from distinv.cli.options import Commands, add_client, login_name, reads_file, utf8_path
+from distinv.cli.options import (
+    Commands,
+    add_client,
+    login_name,
+    new_database_path,
+    reads_file,
+    utf8_path,
+)
 from distinv.cli.output import show_lines
 from distinv.cli.progress import showing_progress
 from distinv.cli.times import seq_or_time
@@ -30,7 +37,7 @@ def add_to(commands: Commands) -> None:
         help="remove the history before this date, such as 2026-01-01, or before this seq",
     )
     parser.add_argument(
-        "--to", metavar="FILE", type=utf8_path, required=True, help="archive file to create"
+        "--to", metavar="FILE", type=new_database_path, required=True, help="archive file to create"
     )
     parser.add_argument(
         "--store",

@@ -10,11 +10,19 @@ from typing import TYPE_CHECKING
 
 from distinv._util.times import format_time
 from distinv.cli.connection import with_client
-from distinv.cli.options import Commands, add_client, add_json, reads_file, run_on, utf8_path
+from distinv.cli.options import (
+    Commands,
+    add_client,
+    add_json,
+    new_database_path,
+    reads_file,
+    run_on,
+    utf8_path,
+)
 from distinv.cli.output import say, show_lines
 from distinv.cli.progress import showing_progress
 from distinv.cli.times import seq_or_time
-from distinv.errors import ConfigError
+from distinv.errors import ConfigError, Unavailable
 
 if TYPE_CHECKING:
     from distinv.runtime.maintenance.stores import BackupInfo
@@ -38,6 +46,11 @@ _NEXT_ON_LOG = (
     "Do not repeat this on the other machines. Start all servers with the new URL and empty data "
     "directories, and keep any server with the old URL stopped. Then restart all clients."
 )
+_NEXT_FROM_STORE = (
+    "Start this server first. Do not restore or recover on the other machines, because each would "
+    "become a separate shop. New servers fetch the data from this one."
+)
+_NEXT_RENAMED = "This is a separate cluster, so cluster {original!r} is not affected."
 
 _LOG_WARNING = (
     "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
@@ -84,7 +97,9 @@ def add_to(commands: Commands) -> None:
         data="data directory to create; it must be empty if it exists",
         run=_restore,
     )
-    backup.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to create")
+    backup.add_argument(
+        "file", metavar="FILE", type=new_database_path, help="backup file to create"
+    )
     restore.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to restore")
     restore.add_argument(
         "--log", metavar="URL", help="restore to a new shared log instead of --data"
@@ -153,7 +168,14 @@ def _back_up(options: argparse.Namespace) -> int:
         raise ConfigError("--data and --store cannot be combined; omit one of them")
     if not reads_file(options, options.data or options.store, "--data DIR (or --store FILE)"):
         download = partial(download_backup, path=options.file)
-        return _run(options, lambda: with_client(options, download), "backed up")
+        with showing_progress():
+            found = with_client(options, download)
+        if found.is_ambiguous:
+            raise Unavailable(
+                f"{found.path} was saved up to seq {found.seq}, but may hold the wrong shop: "
+                f"{found.warning}. To choose the source, use --servers or --data."
+            )
+        return _report(options, found, "backed up")
     if options.store is not None:
         return _run(options, lambda: back_up_store(options.store, options.file), "backed up")
     return _run(options, lambda: back_up(options.data, options.file), "backed up")
@@ -170,12 +192,25 @@ def _restore(options: argparse.Namespace) -> int:
         "keep_numbers": options.keep_numbers,
         "until": options.until,
     }
-    if options.log is None:
-        return _run(options, lambda: restore(options.file, options.data, **how), "restored", _NEXT)
-    create = partial(restore_to_log, options.file, options.log, **how)
-    return _run(
-        options, lambda: run_on("asyncio", create), "created a shared log for", _NEXT_ON_LOG
-    )
+    with showing_progress():
+        if options.log is None:
+            found = restore(options.file, options.data, **how)
+            done = "restored"
+        else:
+            found = run_on("asyncio", partial(restore_to_log, options.file, options.log, **how))
+            done = "created a shared log for"
+    return _report(options, found, done, _advice_after_restore(options, found))
+
+
+def _advice_after_restore(options: argparse.Namespace, found: BackupInfo) -> str:
+    """Return the next steps. Only a cluster that is being replaced has directories to empty."""
+    if found.original_name not in ("", found.cluster_name):
+        return _NEXT_RENAMED.format(original=found.original_name)
+    if options.log is not None:
+        return _NEXT_ON_LOG
+    if not found.original_name:
+        return _NEXT_FROM_STORE
+    return _NEXT
 
 
 def _recover(options: argparse.Namespace) -> int:
@@ -220,6 +255,8 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str, advice: s
     found_at = datetime_of(found.time_us)
     if found.warning:
         say(f"distinv: warning: {found.warning}", to=sys.stderr)
+    if found.note:
+        say(f"distinv: warning: {found.note}", to=sys.stderr)
     value = {
         "cluster": found.cluster_name,
         "seq": found.seq,

@@ -8,7 +8,7 @@ from shlex import quote
 from typing import TYPE_CHECKING
 
 from distinv._util.times import format_time
-from distinv.cli.options import Commands, add_json, utf8_path
+from distinv.cli.options import Commands, add_json, new_database_path, utf8_path
 from distinv.cli.output import show_lines
 from distinv.cli.progress import showing_progress
 
@@ -28,7 +28,7 @@ def add_to(commands: Commands) -> None:
     source = "a stopped server's data directory, a backup, or the file of an InventoryStore"
     parser.add_argument("source", metavar="SOURCE", type=utf8_path, help=source)
     parser.add_argument(
-        "--to", metavar="FILE", type=utf8_path, required=True, help="file to create"
+        "--to", metavar="FILE", type=new_database_path, required=True, help="file to create"
     )
     add_json(parser)
     parser.set_defaults(run=_salvage)

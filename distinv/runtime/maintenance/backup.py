@@ -18,6 +18,7 @@ from distinv.runtime.maintenance.copies import (
     publish,
     staging,
 )
+from distinv.runtime.maintenance.doubts import Freshness, warn_if_empty, with_warning
 from distinv.runtime.maintenance.new_cluster import resolved
 from distinv.runtime.maintenance.recovery import check_not_interrupted
 from distinv.runtime.maintenance.stores import (
@@ -53,6 +54,7 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             raise ConfigError(
                 f"{path} is inside the server's data directory; choose a path outside it"
             )
+        freshness = Freshness.of(data_dir)
         backlog = read_backlog(data_dir)
         if not backlog.entries and read_with(store, read_state).voters is None:
             raise StorageError(f"{store} is still empty; try again in a moment")
@@ -63,9 +65,9 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
                 backlog.apply_to(copy)
             finally:  # If applying failed, the likely cause is damage, so report that.
                 check_file(copy, store, "cannot be backed up")
-            info = summarize(copy)
+            info = warn_if_empty(with_warning(summarize(copy), backlog.warning))
             publish(copy, path)
-    return evolve(info, path=path, warning=backlog.warning)
+    return evolve(freshness.warn_if_old(info), path=path)
 
 
 def back_up_store(store: Path, path: Path) -> BackupInfo:
@@ -86,4 +88,4 @@ def back_up_store(store: Path, path: Path) -> BackupInfo:
                 f"use --data {store.parent}"
             )
     write_backup(store, partial(copy_in_use, store), path)
-    return summarize(path)
+    return warn_if_empty(summarize(path))

@@ -23,6 +23,7 @@ from distinv._util.eventloop import Alarm
 from distinv._util.progress import report
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
+from distinv.client.status import describe_other_clusters
 from distinv.config import SECOND
 from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import (
@@ -41,6 +42,7 @@ from distinv.runtime.maintenance.copies import (
     publish,
     staging,
 )
+from distinv.runtime.maintenance.doubts import warn_if_empty, with_warning
 from distinv.runtime.maintenance.stores import (
     BackupInfo,
     first_problem,
@@ -69,6 +71,9 @@ async def download_backup(
     it gets its name. A follower sends it if possible. If the sender fails, the download starts
     again from another server. The sender needs free space for its store and a tenth more.
 
+    Check the result's `warning` before you delete an older backup. It is set if the inventory is
+    empty, or if the client lists no servers and another serving cluster has the same name.
+
     Args:
         client: An open client. It can run one download at a time, alongside other calls.
         path: The file to create.
@@ -85,7 +90,7 @@ async def download_backup(
     with reporting_os_errors(path), staging(path) as copy:
         download = _Download(client, _Sink(copy, path), timeout)
         with download.listening():
-            info = await download.run()
+            info = download.warn_of_namesakes(await download.run())
         await anyio.to_thread.run_sync(publish, copy, path)
     return evolve(info, path=path)
 
@@ -140,6 +145,7 @@ class _Download:
         self._tries: Counter[int] = Counter()
         self._problems: dict[str, str] = {}
         """The last failure of each server, by name."""
+        self._namesakes: tuple[str, ...] = ()
 
     @contextmanager
     def listening(self) -> Iterator[None]:
@@ -168,6 +174,14 @@ class _Download:
                 self._problems[server.name] = str(failure)
                 self._tries[server.node] += 1 if str(failure) == _SILENT else _TRIES
 
+    def warn_of_namesakes(self, info: BackupInfo) -> BackupInfo:
+        if not self._namesakes:
+            return info
+        message = "; ".join(self._namesakes)
+        if self._backend.listed is not None:  # The caller has chosen the cluster by address.
+            return evolve(info, note=message)
+        return evolve(with_warning(info, message), is_ambiguous=True)
+
     async def _barrier(self) -> int:
         """Return a log index that covers every acknowledged command."""
         session, deadline = self._driver.session, self._backend.deadline(self._timeout)
@@ -192,6 +206,7 @@ class _Download:
             # Followers learn of the commit from the next heartbeat.
             await anyio.sleep(self._channel.timing.retry_us / SECOND)
             replies = await self._client.status(digest=False, timeout=self._timeout)
+            self._namesakes = describe_other_clusters(replies) or self._namesakes
             candidates = self._candidates(replies)
             ready = [server for server in candidates if server.applied >= index]
             if ready:
@@ -265,4 +280,4 @@ class _Download:
         if problem is not None:
             self._sink.discard()
             raise _SenderFailed(f"sent an unusable copy ({problem})")
-        return summarize(path)
+        return warn_if_empty(summarize(path))

@@ -154,6 +154,8 @@ def copy_for_cluster(
         if problem is not None:
             raise StorageError(f"{store} cannot be restored to that point: {problem}")
     report("creating the cluster")
+    original = read_with(target, read_state).voters
+    original_name = "" if original is None else original.cluster_name
     warning = ""
     with closing(StateMachine(str(target))) as machine:
         # Clients may know numbers of dropped commands, or from the old cluster after the backup.
@@ -163,4 +165,4 @@ def copy_for_cluster(
                 warning = _NO_LIMITS
             machine.skip_numbers(time.time_ns() // 1_000)
         machine.begin_cluster(voters)
-    return evolve(summarize(target), dropped=dropped, warning=warning)
+    return evolve(summarize(target), dropped=dropped, warning=warning, original_name=original_name)

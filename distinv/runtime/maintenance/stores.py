@@ -57,6 +57,12 @@ class BackupInfo:
     """Reason why a backup may lack acknowledged commands."""
     dropped: Dropped | None = None
     """The history that a restore with `until` has left out."""
+    note: str = ""
+    """A circumstance that the operator should know of, although the backup may well be complete."""
+    is_ambiguous: bool = False
+    """Whether the source was found by a name that two serving clusters have. See `warning`."""
+    original_name: str = ""
+    """After a restore, the cluster name in the backup, or "" for the file of a store."""
 
 
 def store_in(data_dir: Path) -> Path:

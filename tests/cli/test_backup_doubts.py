@@ -1,0 +1,132 @@
+"""`distinv backup` says when an intact file may not be the current shop."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from itertools import count
+
+import anyio.to_thread
+import pytest
+from support.polling import eventually
+
+from distinv import InventoryStore
+from distinv.cli.main import main
+from distinv.errors import UnknownItem
+from distinv.runtime.maintenance.restore import restore
+from distinv.runtime.up_to_date import UP_TO_DATE_FILE, up_to_date_at_us
+from distinv.testing.processes import ServerProcesses
+
+pytestmark = pytest.mark.anyio
+
+FIELDS = {"cluster", "seq", "time", "digest", "path"}
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture
+def back_up(tmp_path, capsys):
+    """A function that writes `1.backup`, `2.backup`, ..., and returns the JSON and stderr."""
+    numbers = count(1)
+
+    async def run(*source, status=0):
+        words = ["backup", tmp_path / f"{next(numbers)}.backup", "--json", *source]
+        assert await anyio.to_thread.run_sync(main, list(map(str, words))) == status
+        output = capsys.readouterr()
+        return json.loads(output.out), output.err
+
+    return run
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["backup - --store db", "salvage db --to -", "archive --store db --before 2 --to -"],
+)
+def test_dash_is_refused_as_the_file_to_create(command, distinv, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with InventoryStore("db") as store:
+        store.put_item("MUG")
+    ran = distinv(*command.split())
+    assert (ran.status, ran.out) == (2, "")
+    assert "standard output" in ran.err
+    assert not (tmp_path / "-").exists()
+
+
+@pytest.mark.slow
+async def test_backup_of_an_empty_shop_warns_even_after_rejected_sales(back_up, quick_program):
+    async with ServerProcesses(1, program=quick_program) as servers:
+        data_dir = servers.servers[0].data_dir
+        sources = [servers.client_arguments, ("--data", data_dir)]
+        with pytest.raises(UnknownItem):
+            await servers.watcher.ship({"MUG": 1})
+        for source in sources:
+            result, errors = await back_up(*source)
+            assert "is empty" in result["warning"]
+            assert "is empty" in errors
+        await servers.watcher.put_item("MUG")
+        await eventually(lambda: up_to_date_at_us(data_dir) is None)  # It is the only voter.
+        for source in sources:
+            result, errors = await back_up(*source)
+            assert (set(result), errors) == (FIELDS, "")
+
+
+@pytest.mark.slow
+async def test_backup_warns_while_its_server_is_cut_off(back_up, quick_program, monkeypatch):
+    async with ServerProcesses(3, steered=True, program=quick_program) as servers:
+        await servers.watcher.put_item("MUG")
+        await servers.wait_converged()
+        leader = await servers.leader()
+        server = next(each for each in servers.servers if each is not leader)
+        source = ("--data", server.data_dir)
+
+        async def wait_for_warning(expected):
+            with anyio.fail_after(60):
+                while ("cut off" in (await back_up(*source))[0].get("warning", "")) != expected:
+                    await anyio.sleep(0.3)
+
+        server.faults.isolate()
+        await wait_for_warning(True)
+        servers.heal()
+        await wait_for_warning(False)  # The shop is idle, so its last entry is still old.
+
+        await servers.stop()
+        assert (await back_up(*source))[1] == ""
+        tomorrow_ns = time.time_ns() + 86_400 * 10**9
+        monkeypatch.setattr(time, "time_ns", lambda: tomorrow_ns)
+        result, errors = await back_up(*source)
+        assert set(result) == FIELDS
+        assert "this server is stopped" in errors
+        os.remove(server.data_dir / UP_TO_DATE_FILE)  # Release 0.7 has no such file.
+        assert (await back_up(*source))[1] == ""
+
+
+@pytest.mark.slow
+async def test_backup_beside_a_namesake_fails_unless_the_source_is_named(
+    back_up, quick_program, tmp_path
+):
+    async with ServerProcesses(1, program=quick_program) as servers:
+        (office,) = servers.servers
+        await servers.watcher.put_item("MUG")
+        await back_up(*servers.client_arguments)
+        restore(tmp_path / "1.backup", servers.directory / "server-2")
+        await servers.add()
+        for server in servers.servers:
+            async with servers.client(servers=[server.place.bind]) as client:
+                with anyio.fail_after(60):
+                    while not (await client.cluster()).namesakes:
+                        await anyio.sleep(0.1)
+
+        result, _ = await back_up(*servers.client_arguments, status=3)
+        assert "may hold the wrong shop" in result["error"]["message"]
+        assert (tmp_path / "2.backup").exists()
+        for source in (
+            (*servers.client_arguments, "--servers", office.place.bind),
+            (*servers.client_arguments, "--discovery", f"dns:{office.place.bind}"),
+            ("--data", office.data_dir),
+        ):
+            result, _ = await back_up(*source)
+            assert set(result) == FIELDS
