@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from distinv.client.client import InventoryClient as InventoryClient
     from distinv.client.live import LiveStock as LiveStock
     from distinv.client.status import ClusterStatus as ClusterStatus
+    from distinv.client.status import CopyStatus as CopyStatus
     from distinv.client.status import KnownServer as KnownServer
     from distinv.client.status import ServerStatus as ServerStatus
     from distinv.config import Config as Config
@@ -142,7 +143,7 @@ else:
         "distinv.checkout": "OrderStatus",
         "distinv.till.async_till": "Till",
         "distinv.till.register": "UnbookedReceipt",
-        "distinv.client.status": "ClusterStatus KnownServer ServerStatus",
+        "distinv.client.status": "ClusterStatus CopyStatus KnownServer ServerStatus",
         "distinv.config": "Config FaultSettings Limits Network Timing",
         "distinv.wire.key_file": "new_key",
         "distinv.errors": """

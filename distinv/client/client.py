@@ -42,6 +42,7 @@ from distinv.client.status import (
     KnownServer,
     cluster_status,
     known_servers,
+    server_names,
 )
 from distinv.config import SECOND, Config, Limits, lan, text_name
 from distinv.credentials import (
@@ -721,11 +722,11 @@ class InventoryClient(AsyncInventory):
         return ended.value or b""
 
     async def _node_of(self, server: str | int, timeout: Timeout) -> int:
-        status = await self.cluster(timeout=timeout)
-        named = [each.node for each in status.servers if server in (each.name, each.node)]
+        known = server_names(await self.cluster(timeout=timeout))
+        named = [node for node, name in known.items() if server in (name, node)]
         if len(named) == 1:
             return named[0]
-        names = ", ".join(sorted(each.name for each in status.servers))
+        names = ", ".join(sorted(known.values()))
         if named:
             raise InvalidRequest(
                 f"{len(named)} servers are named {server!r}. Specify the server by its id."

@@ -126,6 +126,20 @@ class ServerStatus:
 
 
 @frozen
+class CopyStatus:
+    """A learner that was started with `--never-vote`. It is listed until it is removed."""
+
+    node: int = field(metadata=WIDE_ID)
+    name: str
+    connected: bool
+    """Whether a leader is in contact with the copy."""
+    lag: int
+    """Number of committed entries that the copy is not known to have stored."""
+    age_us: int
+    """Time since the copy was last known to be up to date, or else since it joined."""
+
+
+@frozen
 class KeyStatus:
     """A cluster key that at least one server accepts."""
 
@@ -213,6 +227,8 @@ class ClusterStatus:
     """One message for each store that is damaged, or that differs from another server's."""
     namesakes: tuple[str, ...] = field(default=(), kw_only=True)
     """A message if other clusters of this name have a leader and data."""
+    copies: tuple[CopyStatus, ...] = field(default=(), kw_only=True)
+    """The learners with `--never-vote`, sorted by name. `servers` omits those that are cut off."""
 
 
 def cluster_status(
@@ -261,7 +277,28 @@ def cluster_status(
         unchecked=tuple(sorted([describe_unchecked(info) for info in silent if is_running(info)])),
         mixed_plugins=mixed_plugins(replies),
         missing_plugins=missing_plugins(replies),
+        copies=_copies(newest),
     )
+
+
+def _copies(newest: StatusReply) -> tuple[CopyStatus, ...]:
+    running = {info.node for info in newest.servers if is_running(info)}
+    return tuple(
+        CopyStatus(
+            node=copy.node,
+            name=copy.name,
+            connected=bool(newest.leader) and copy.node in running,
+            lag=copy.lag,
+            age_us=copy.age_us,
+        )
+        for copy in sorted(newest.copies, key=lambda copy: (copy.name, copy.node))
+    )
+
+
+def server_names(status: ClusterStatus) -> dict[int, str]:
+    """Return the name of each server by its id, including the copies that are cut off."""
+    names = {copy.node: copy.name for copy in status.copies}
+    return names | {server.node: server.name for server in status.servers}
 
 
 def _newest(replies: Sequence[StatusReply]) -> StatusReply:

@@ -128,6 +128,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         membership_problem=_membership_problem_of(engine),
         has_backlog=engine.applier.check_backlog(),
         namesakes=engine.peers.announcer.server_list.namesakes(),
+        copies=engine.copies.report(),
     )
 
 

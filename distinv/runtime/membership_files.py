@@ -1,4 +1,4 @@
-"""Keeps a server's cluster, its removal and the others' addresses outside its journal."""
+"""Keeps a server's cluster, its removal and its notes on other servers outside its journal."""
 
 from __future__ import annotations
 
@@ -9,12 +9,16 @@ from typing import TypeAlias
 from distinv.entry import NodeId
 from distinv.errors import StorageError
 from distinv.runtime.abstention_file import read_abstention, save_abstention
-from distinv.runtime.addresses_file import SavedAddresses, checksum, read_addresses, save_addresses
+from distinv.runtime.addresses_file import SavedAddresses, read_addresses, save_addresses
 from distinv.runtime.affiliation_file import save_affiliation
+from distinv.runtime.copies_file import read_copies, save_copies
 from distinv.runtime.resources import KeepsStore, Plan, Resources
+from distinv.runtime.small_files import checksum
 from distinv.server.engine import Engine
 from distinv.server.peers.affiliation import Affiliation
+from distinv.server.peers.copy_records import NO_COPIES
 from distinv.transport.api import Address
+from distinv.wire.messages import CopyRecords
 
 RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 
@@ -33,11 +37,14 @@ class MembershipFiles:
         self._addresses: SavedAddresses | None = None
         self.abstains_since: int | None = None
         """The saved value of `Abstention.since`."""
+        self.copies = NO_COPIES
         if isinstance(resources.storage, KeepsStore):
             self.abstains_since = resources.storage.abstains_since.get(node)
+            self.copies = resources.storage.copies
         elif not resources.inline and plan.log is None:
             self.abstains_since = read_abstention(plan.data_dir, node)
             self._addresses = read_addresses(plan.data_dir)
+            self.copies = read_copies(plan.data_dir)
 
     def hints(self) -> dict[NodeId, Address]:
         """Return the saved addresses, if the server still has the list that led to them.
@@ -58,9 +65,11 @@ class MembershipFiles:
         since = abstention.since
         if since is None:
             abstention.is_saved = False  # The next removal must wait for a new file.
+        copies = engine.copies.to_save
         storage = self._resources.storage
         if isinstance(storage, KeepsStore):
             storage.abstains_since = {self._node: since}
+            storage.copies = copies
         elif not self._resources.inline and (writes := self._writes(engine)):
             failures: list[str] = []
             await run(partial(_try_each, writes, failures))
@@ -69,6 +78,7 @@ class MembershipFiles:
             self._failures = set(failures)
         # A failure counts too, because an operator must be able to remove a server with a bad disk.
         abstention.is_saved = since is not None
+        engine.copies.on_saved(copies)
 
     def _writes(self, engine: Engine) -> list[Callable[[], None]]:
         """Return a function for each outdated file."""
@@ -82,6 +92,8 @@ class MembershipFiles:
         addresses = SavedAddresses(self._discovery, engine.hints.refresh())
         if addresses.servers and addresses != self._addresses:
             writes.append(partial(self._write_addresses, addresses))
+        if engine.copies.to_save != self.copies:
+            writes.append(partial(self._write_copies, engine.copies.to_save))
         return writes
 
     def _write_affiliation(self, affiliation: Affiliation) -> None:
@@ -95,6 +107,10 @@ class MembershipFiles:
     def _write_addresses(self, addresses: SavedAddresses) -> None:
         save_addresses(self._plan.data_dir, addresses)
         self._addresses = addresses
+
+    def _write_copies(self, copies: CopyRecords) -> None:
+        save_copies(self._plan.data_dir, copies)
+        self.copies = copies
 
 
 def _try_each(writes: list[Callable[[], None]], failures: list[str]) -> None:

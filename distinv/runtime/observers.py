@@ -19,7 +19,7 @@ from distinv.errors import DistinvError, PluginError
 from distinv.plugins.checks import checked
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
 from distinv.transport.api import Address
-from distinv.wire.messages import DiskSpace, LogStatus, ServerInfo
+from distinv.wire.messages import CopyInfo, DiskSpace, LogStatus, ServerInfo
 from distinv.wire.shared_limits import LimitUse
 
 LOGGER = logging.getLogger("distinv")
@@ -115,6 +115,8 @@ class Tick:
     """Servers of other clusters of this name that have a leader and data."""
     short_levels: int = 0
     """Number of levels that have a shortfall."""
+    copies: tuple[CopyInfo, ...] = ()
+    """The servers with `--never-vote`, and how far they are behind."""
 
 
 @frozen

@@ -42,6 +42,7 @@ from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.server.peers.affiliation import Affiliation
+from distinv.server.peers.copy_records import NO_COPIES
 from distinv.server.peers.dissolving import Dissolved, ResetReason
 from distinv.server.peers.lost_journal import LostJournal
 from distinv.sharedlog.urls import ChosenLog
@@ -89,6 +90,8 @@ class KeepsStore:
     _store: Snapshot | None = None
     abstains_since: Mapping[int, int | None] = {}
     """Stands in for the `never-vote` file. The key is the server's id."""
+    copies = NO_COPIES
+    """Stands in for the `watched-copies` file."""
 
     def keep_store(self, machine: StateMachine) -> None:
         """Save a snapshot of `machine`.

@@ -1,12 +1,18 @@
-"""Saving the small text files of a data directory."""
+"""Saving and reading the small text files of a data directory."""
 
 from __future__ import annotations
 
+import zlib
 from pathlib import Path
+from typing import TypeVar
+
+import msgspec
 
 from distinv._util.durable import replacement
 from distinv.runtime.maintenance.ownership import give
 from distinv.storage.failures import disk_failure
+
+_T = TypeVar("_T")
 
 
 def save_text(path: Path, text: str) -> None:
@@ -17,3 +23,24 @@ def save_text(path: Path, text: str) -> None:
             give(new, like=path.parent)
     except OSError as error:
         raise disk_failure(path, error) from error
+
+
+def checksum(text: str) -> int:
+    return zlib.crc32(text.encode("utf-8", "replace"))
+
+
+def save_checked_json(path: Path, value: object) -> None:
+    """Save a line with a checksum, and then `value` as JSON. Raises StorageError."""
+    body = msgspec.json.encode(value).decode() + "\n"
+    save_text(path, f"{checksum(body):08x}\n{body}")
+
+
+def read_checked_json(path: Path, kind: type[_T]) -> _T | None:
+    """Return the saved value, or None if the file is missing, unreadable or damaged."""
+    try:
+        expected, _, body = path.read_text("utf-8", "replace").partition("\n")
+        if expected != f"{checksum(body):08x}":
+            return None
+        return msgspec.json.decode(body, type=kind)
+    except (OSError, msgspec.DecodeError):
+        return None

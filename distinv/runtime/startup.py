@@ -107,6 +107,7 @@ class RuntimeContext:
             lost_journal=resources.lost_journal,
             abstains_since=self._files.abstains_since,
             addresses=self._files.hints(),
+            copies=self._files.copies,
         )
         self.engine = resources.engine = Engine(context, start, self.backend)
         bootstrap = self.engine.node.bootstrap

@@ -42,6 +42,7 @@ from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
 from distinv.server.peers.affiliation import Affiliation
+from distinv.server.peers.copy_records import NO_COPIES
 from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.peers.lost_journal import LostJournal, Rejoining
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
@@ -88,6 +89,8 @@ class Start:
     """The saved value of `Abstention.since`."""
     addresses: dict[NodeId, Address] = field(factory=dict)
     """The last known addresses of the other servers."""
+    copies: messages.CopyRecords = NO_COPIES
+    """The saved value of `Copies.to_save`."""
 
 
 class Engine:
@@ -130,6 +133,8 @@ class Engine:
         self._announcer = self.peers.announcer
         self.hints = self._announcer.hints
         self.hints.addresses = start.addresses
+        self.copies = self._announcer.copies
+        self.copies.load(start.copies)
         self._proposer = SettingsProposer(node, self.peers.other_limits.supporters)
         self.plugins = RunningPlugins(context, self.multicaster)
         self.control = backend.control(
@@ -353,6 +358,9 @@ class Engine:
 
         if self._announcer.server_list.is_changed:
             self._announcer.server_list.push(now)
+            self.copies.review(now)
+        elif now >= self.copies.review_at:
+            self.copies.review(now)
         # No client gets a response during a purge (invariant 6 in `store/repair.py`).
         if client_handler.outbox and not maintenance.purge_index:
             self._respond(self._announcer.histories.marked(client_handler.take_messages()), now)
@@ -516,9 +524,10 @@ class Engine:
 
     @property
     def membership_view(self) -> object:
-        """A value that changes when the driver may have a removal or new addresses to save."""
+        """A value that changes when the driver may have a removal, addresses or copies to save."""
         node = self.node
-        return node.voters, node.abstention.since, self._announcer.server_list.latest_list_at
+        listed_at = self._announcer.server_list.latest_list_at
+        return node.voters, node.abstention.since, listed_at, self.copies.to_save
 
     def reset_reason(self, now: int) -> ResetReason | None:
         """Return the reason why this server's data is obsolete, or None if it is not.

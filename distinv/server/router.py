@@ -134,6 +134,8 @@ class Router:
                 pass  # See invariant 6 in `repair.py`. The server will ask again.
             case messages.Servers():
                 self.peers.announcer.server_list.on_servers(peer, message)
+            case messages.CopyRecords():
+                self.peers.announcer.copies.on_records(peer, message)
             case messages.RequestNotAppended():
                 self.context.update_leadership_view()
                 self.client_handler.on_rejected(peer, message)
@@ -220,6 +222,7 @@ ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     messages.SnapshotPart: Router.on_server_message,
     messages.StoreReport: Router.on_server_message,
     messages.Join: Router.on_server_message,
+    messages.CopyRecords: Router.on_server_message,
     messages.Servers: Router.on_server_message,
     messages.RequestNotAppended: Router.on_server_message,
     messages.Reply: Router.on_server_message,

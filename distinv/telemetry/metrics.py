@@ -282,6 +282,19 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
     for queue, length in tick.queues.items():
         queues.add_metric([queue], length)
     yield queues
+    yield _copy_ages(tick)
+
+
+def _copy_ages(tick: Tick) -> Metric:
+    ages = GaugeMetricFamily(
+        "distinv_copy_age_seconds",
+        "Time since a server with --never-vote was last known to be up to date.",
+        labels=["copy", "id"],
+    )
+    if tick.has_leader:  # A server that is cut off hears of neither progress nor removals.
+        for copy in tick.copies:
+            ages.add_metric([copy.name, f"{copy.node:016x}"], copy.age_us / 1_000_000)
+    return ages
 
 
 def _limit_gauges(tick: Tick) -> Iterator[Metric]:

@@ -11,7 +11,7 @@ from attrs import frozen
 
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.client.status import ClusterStatus
+from distinv.client.status import ClusterStatus, server_names
 from distinv.credentials.rights import RIGHTS
 from distinv.web.operations import Call, operation
 from distinv.web.requests import HandOver, Promotion, Removal, Switch
@@ -62,10 +62,10 @@ async def _server(call: Call, given: str | int) -> str | int:
     An id may be a string, either in decimal or in hexadecimal as in the logs.
     """
     await _check_credential(call)
-    servers = (await call.client.cluster()).servers
-    if any(each.name == given for each in servers):
+    names = server_names(await call.client.cluster())
+    if given in names.values():
         return given
-    ids = (each.node for each in servers if given in (str(each.node), f"{each.node:016x}"))
+    ids = (node for node in names if given in (str(node), f"{node:016x}"))
     return next(ids, given)
 
 

@@ -432,6 +432,36 @@ class StoreReport(_Message, frozen=True, tag=84):
     """On a shared log, how many other running servers the sender knows. Since protocol 6."""
 
 
+class CopyRecord(msgspec.Struct, frozen=True, array_like=True):
+    """A leader's note on a server with `--never-vote`. See `distinv.server.peers.copies`."""
+
+    node: Number
+    name: Text
+    host: Text
+    boot: Number
+    """Boot id of the process that was last seen or was removed. 0 if promoted or replaced."""
+    is_watched: bool
+    index: Number
+    """The last committed entry that the copy is known to have stored."""
+    current_us: Number
+    """The copy has every entry that was committed before this wall-clock time.
+
+    Until a new copy has caught up, this is the time at which it joined, or its predecessor's time.
+    """
+    generation: Number
+    """Increases whenever a leader starts or stops watching the server."""
+    ballot: Ballot
+    revision: Number
+    """Increases with every change that the leader of `ballot` makes."""
+
+
+class CopyRecords(_Message, frozen=True, tag=87):
+    """A leader's current records, or a follower's saved ones. Ordered; since protocol 8."""
+
+    cluster_id: Number
+    records: Annotated[tuple[CopyRecord, ...], _MANY]
+
+
 # --- follower reads (unordered) ---------------------------------------------------------------
 
 
@@ -722,6 +752,15 @@ class DiskSpace(msgspec.Struct, frozen=True, array_like=True):
     total_bytes: Number
 
 
+class CopyInfo(msgspec.Struct, frozen=True, array_like=True):
+    """How far a server with `--never-vote` is behind. See `distinv.client.status.CopyStatus`."""
+
+    node: Number
+    name: Text
+    lag: Number
+    age_us: Number
+
+
 class StatusReply(_Message, frozen=True, tag=62):
     number: Number
     node: Number
@@ -807,6 +846,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """The pairs of running voters that cannot reach each other. Only the leader reports them."""
     namesakes: Annotated[tuple[ServerInfo, ...], _MANY] = ()
     """See `Servers.namesakes`."""
+    copies: Annotated[tuple[CopyInfo, ...], _MANY] = ()
+    """The watched copies, including those that `servers` no longer lists. Since protocol 8."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -969,6 +1010,7 @@ Message: TypeAlias = (
     | SnapshotPull
     | SnapshotPart
     | StoreReport
+    | CopyRecords
     | ReadIndex
     | ReadIndexReply
     | OpenSession
@@ -1012,6 +1054,7 @@ ORDERED: frozenset[type] = frozenset(
         AppendMismatch,
         SnapshotPull,
         SnapshotPart,
+        CopyRecords,
         OpenSession,
         SessionOpened,
         Request,

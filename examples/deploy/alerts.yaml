@@ -91,6 +91,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is lagging behind the leader. Check its disk and CPU."
+      - alert: DistinvCopyBehind
+        expr: min by (job, copy, id) (distinv_copy_age_seconds) > 60
+        for: 4m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy {{ $labels.copy }} of {{ $labels.job }} has stopped or is falling behind. Run distinv status."
       - alert: DistinvSlowDisk
         expr: histogram_quantile(0.99, rate(distinv_disk_sync_duration_seconds_bucket[5m])) > 0.1
         for: 10m

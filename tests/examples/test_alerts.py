@@ -28,6 +28,8 @@ CASES = {
     "server hangs": ({"distinv_healthy": 0, "distinv_ready": 0}, ["Hangs", "NotReady"]),
     "commits stall": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
     "a namesake serves": ({"distinv_namesake": 1}, ["Namesake"]),
+    "a copy has stopped": ({"distinv_copy_age_seconds": "0+60"}, ["CopyBehind"]),
+    "a copy keeps up": ({"distinv_copy_age_seconds": 6}, []),
     "a commit is slow": ({"distinv_commit_stall_seconds": 2}, []),
     "no leader": ({"distinv_has_leader": 0, "distinv_commit_stall_seconds": 60}, ["NoLeader"]),
     "large disk is nearly full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),

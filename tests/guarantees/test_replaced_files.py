@@ -19,9 +19,11 @@ from distinv.layout import Layout
 from distinv.runtime.abstention_file import ABSTENTION_FILE, save_abstention
 from distinv.runtime.addresses_file import ADDRESSES_FILE, SavedAddresses, save_addresses
 from distinv.runtime.affiliation_file import AFFILIATION_FILE, save_affiliation
+from distinv.runtime.copies_file import COPIES_FILE, save_copies
 from distinv.runtime.keyring_file import KEYRING_FILE, open_keyring
 from distinv.server.peers.affiliation import Affiliation
 from distinv.wire.keyring import make_box
+from distinv.wire.messages import CopyRecords
 
 
 def save_membership(path: Path, version: int) -> None:
@@ -52,6 +54,10 @@ def save_export(path: Path, version: int) -> None:
         store.export(path)
 
 
+def save_copy_records(path: Path, version: int) -> None:
+    save_copies(path.parent, CopyRecords(version, ()))
+
+
 def save_store(path: Path, version: int) -> None:
     new = path.with_name("incoming")
     new.write_text(str(version))
@@ -63,6 +69,7 @@ SAVERS: dict[str, Callable[[Path, int], None]] = {
     AFFILIATION_FILE: save_membership,
     ABSTENTION_FILE: save_removal,
     ADDRESSES_FILE: save_hints,
+    COPIES_FILE: save_copy_records,
     KEYRING_FILE: save_keyring,
     "layout.toml": save_layout,
     "stock.csv": save_export,

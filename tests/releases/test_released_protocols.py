@@ -32,6 +32,8 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 UNRELEASED: set[str] = {
     "history.Effect.is_exact",
     "history.LineEffect.shortfall",
+    "messages.CopyRecords",
+    "messages.StatusReply.copies",
     "outcomes.LevelRow.shortfall",
     "queries.ShortfallsQuery",
 }

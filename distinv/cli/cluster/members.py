@@ -24,7 +24,8 @@ _MEMBERSHIP_COMMANDS = (
         "remove",
         "remove a server from the voters",
         "Remove a server from the voters, for example because it is permanently lost. A "
-        "running server, even a learner, then gets no vote until you promote it.",
+        "running server, even a learner, then gets no vote until you promote it. A copy "
+        "(--never-vote) is no longer watched.",
     ),
     (
         "leave",
@@ -78,10 +79,16 @@ async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> st
     if options.action == "promote":
         await client.promote_server(server)
         return f"{options.server} is now a voter"
+    copies = (await client.cluster()).copies
+    copy = next((each for each in copies if server in (each.name, each.node)), None)
     if options.action == "leave":
         await client.decommission_server(server, confirmed=options.yes)
+        if copy is not None and not copy.connected:
+            return f"{options.server} has left the cluster, but is unreachable: stop it yourself"
         return f"{options.server} has left the cluster and is stopping"
     await client.remove_server(server, confirmed=options.yes)
+    if copy is not None:
+        return f"{options.server} is no longer a voter or a watched copy"
     return f"{options.server} is no longer a voter"
 
 

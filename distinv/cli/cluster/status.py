@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from distinv._util.hosts import format_address
+from distinv.cli.cluster.copies import describe_copy
 from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.options import Commands, add_client
@@ -115,6 +116,7 @@ def _remarks(found: ClusterStatus) -> list[str]:
     lines = [
         *describe_transports(found.servers),
         *found.unchecked,
+        *[describe_copy(copy, found) for copy in found.copies],
         *_describe_free_space(found.servers),
         *found.log_problems,
         *found.log_warnings,

@@ -10,6 +10,7 @@ from distinv.cli.doctor.cluster_health import (
     check_shared_log,
     explain_no_bootstrap,
 )
+from distinv.cli.doctor.copies import check_copies
 from distinv.cli.doctor.duplicates import check_duplicate_servers
 from distinv.cli.doctor.findings import Finding, warning
 from distinv.cli.doctor.mismatches import (
@@ -37,11 +38,13 @@ def diagnose(
     cluster: str, replies: Sequence[StatusReply], seen: Observations = NO_OBSERVATIONS
 ) -> list[Finding]:
     """Return the findings for a cluster, most important first."""
+    copies = check_copies(replies)
     names = ServerNames(replies)
     replies = [names.made_unique(reply) for reply in replies]
     return [
         *_availability(cluster, replies, seen, names),
         *check_storage(replies),
+        *copies,
         *map(explain_filling_limit, filling_limits(replies)),
         *check_upgrade(replies),
         *check_other_limits(replies),

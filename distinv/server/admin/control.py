@@ -8,6 +8,7 @@ from functools import partial
 
 import msgspec
 
+from distinv.core.events import AdminResult, VoteChange
 from distinv.core.leader import Leader
 from distinv.entry import NodeId
 from distinv.errors import StorageError, StoreDamaged
@@ -129,6 +130,7 @@ class Control:
             joins=0 if node.bootstrap is None else node.bootstrap.joins,
             journal_damage_us=settings.journal_damage_us,
             cuts=tuple(announcer.server_list.cuts()),
+            copies=announcer.copies.report(),
         )
 
     def _describe_holdouts(self) -> Iterator[str]:
@@ -221,8 +223,17 @@ class Control:
         request = self.admin.on_request(client, message, term)
         if isinstance(request, LogCommand):
             self._client_handler.submitted.append(request)
+        elif isinstance(request, VoteChange) and not request.votes:
+            self._remove(request, now)
         elif request is not None:
             self._context.step(request, now)
+
+    def _remove(self, request: VoteChange, now: int) -> None:
+        """Remove a server, once the cluster has durably stopped watching it as a copy."""
+        if self._announcer.copies.remove(request.server, stops=request.stop):
+            self._context.step(request, now)
+        else:
+            self.admin.on_answered(AdminResult(request.request_id, False, "not_yet"))
 
     def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
         self._context.update_leadership_view()

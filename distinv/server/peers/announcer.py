@@ -16,6 +16,7 @@ from distinv.server.clients.handler import ClientHandler
 from distinv.server.clients.histories import Histories
 from distinv.server.context import Context
 from distinv.server.peers.address_hints import AddressHints
+from distinv.server.peers.copies import Copies
 from distinv.server.peers.dissolving import Dissolving
 from distinv.server.peers.namesakes import Namesakes
 from distinv.server.peers.server_list import ServerList
@@ -54,6 +55,7 @@ class Announcer:
         self.announce_at = now
         self.server_list = ServerList(context, client_handler, now)
         self.hints = AddressHints(context, self.server_list)
+        self.copies = Copies(context, self.server_list)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
         self.namesakes = Namesakes(context)
@@ -91,6 +93,11 @@ class Announcer:
         # can reach.
         targets = [*self._targets(), *self._node.announced_addresses()]
         targets += [each for each in self.hints.beacon_targets() if each not in targets]
+        if self._settings.never_vote and self._node.leader is not None:
+            # Only a beacon tells the leader that it must watch this server as a copy.
+            leader_address = self._endpoint.address_of(self._node.leader)
+            if leader_address is not None and leader_address not in targets:
+                targets.append(leader_address)
         for target in targets:
             self._endpoint.send_to(target, body, now)
         self.hints.connect(now)

@@ -22,7 +22,7 @@ from distinv.server.context import Context
 from distinv.server.peers.contacts import Contacts
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
-from distinv.wire.messages import Beacon, ServerInfo, Servers
+from distinv.wire.messages import JOIN_ONLY, Beacon, ServerInfo, Servers
 
 _ABSENCE_TIMEOUTS = 3
 """Multiple of `quorum_us` within which even a busy leader has reported a server that stopped."""
@@ -38,6 +38,7 @@ class _BeaconInfo:
     cluster_id: int
     no_quorum_us: int
     at: int
+    never_vote: bool
 
 
 class ServerList:
@@ -86,7 +87,11 @@ class ServerList:
         if len(self._beacons) >= self._limits.servers_max:
             del self._beacons[next(iter(self._beacons))]
         self._beacons[source] = _BeaconInfo(
-            beacon.server_name, beacon.cluster_id, beacon.no_quorum_us, now
+            beacon.server_name,
+            beacon.cluster_id,
+            beacon.no_quorum_us,
+            now,
+            never_vote=beacon.expect == JOIN_ONLY,
         )
         return new
 
@@ -99,6 +104,11 @@ class ServerList:
         """Return the id of another server's cluster, or 0 if it has none or has not been seen."""
         beacon = self._beacons.get(server)
         return 0 if beacon is None else beacon.cluster_id
+
+    def has_never_vote(self, server: NodeId) -> bool:
+        """Return whether another server is known to have been started with `--never-vote`."""
+        beacon = self._beacons.get(server)
+        return beacon is not None and beacon.never_vote
 
     def on_servers(self, source: NodeId, message: Servers) -> None:
         """Store a leader's list, unless its ballot is lower than the current leader's."""

@@ -36,6 +36,7 @@ from distinv.server.clients.handler import ClientHandler
 from distinv.server.engine import Engine
 from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
+from distinv.server.peers import copies
 from distinv.server.peers.contacts import Contacts
 from distinv.server.peers.duplicate_identity import DuplicateIdentity
 from distinv.server.store.repair import Repair
@@ -341,6 +342,18 @@ def backlog_keeps_leadership() -> AbstractContextManager[None]:
 def cuts_unreported() -> AbstractContextManager[None]:
     """Followers do not tell the leader that they cannot reach each other."""
     return _replaced(Contacts, "unheard", lambda contacts: ())
+
+
+@_bug("copy-forgotten", exposed_by="copy-lost")
+def copy_forgotten() -> AbstractContextManager[None]:
+    """A restarted server forgets the cluster's copies."""
+    return _replaced(copies.Copies, "load", lambda *_: None)
+
+
+@_bug("copy-removed-early", exposed_by="copy-lost")
+def copy_removed_early() -> AbstractContextManager[None]:
+    """A leader confirms the removal of a copy before a majority has saved it."""
+    return _replaced(copies, "is_quorum", lambda *_: True)
 
 
 @_bug("log-trimmed-early", shared_log=True)

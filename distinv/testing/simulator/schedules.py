@@ -770,4 +770,43 @@ def removed_restarts(stage: Scenario) -> Script:
     yield Heal(tuple(stage.servers))
 
 
+@_schedule("copy-lost", servers=4, late=(3,))
+def copy_lost(stage: Scenario) -> Script:
+    """A server that never votes dies, and the power fails before and after its removal.
+
+    Every leader must report the copy until the removal is confirmed, and none afterwards.
+    """
+    yield stage.wait_for_commands()
+    *office, copy = stage.servers
+
+    def reports(server: SimServer | None) -> bool:
+        return bool(server and server.engine and server.engine.copies.report())
+
+    def cut_power(returning: list[SimServer]) -> Script:
+        for server in office:
+            server.crash()
+        for server in returning:
+            stage.cluster.start(server)
+        yield stage.wait_for_responses()
+
+    copy.never_vote = True
+    stage.cluster.start(copy)
+    yield stage.eventually(
+        "the voters have saved the copy", lambda: all(each.files.copies.records for each in office)
+    )
+    copy.crash()
+    yield from cut_power(office)
+    stage.check(all(map(reports, office)), "the copy is remembered")
+
+    yield stage.eventually(
+        "the removal is confirmed",
+        lambda: stage.leader and stage.leader.operator.remove_copy(copy.node_id),
+    )
+    yield from cut_power([server for server in office if server is not stage.leader])
+    yield stage.eventually("the copy stays removed", lambda: not any(map(reports, office)))
+    stage.cluster.start(copy)
+    yield stage.eventually("the restarted copy is watched", lambda: reports(stage.leader))
+    yield Heal(tuple(stage.servers))
+
+
 deprecated_aliases(__name__, {"HONEST_US": "CLOCK_ERROR_MAX_US"})

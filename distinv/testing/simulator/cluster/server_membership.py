@@ -1,4 +1,4 @@
-"""A simulated server's `never-vote` and `server-addresses` files."""
+"""A simulated server's `never-vote`, `server-addresses` and `watched-copies` files."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from attrs import define, field
 
 from distinv.entry import NodeId
 from distinv.server.engine import Engine
+from distinv.server.peers.copy_records import NO_COPIES
 from distinv.transport.api import Address
+from distinv.wire.messages import CopyRecords
 
 
 @define
@@ -15,12 +17,17 @@ class SimMembershipFiles:
 
     abstains_since: int | None = None
     addresses: dict[NodeId, Address] = field(factory=dict)
+    copies: CopyRecords = NO_COPIES
     _refresh_at: int = 0
 
     def save_abstention(self, engine: Engine) -> None:
         abstention = engine.node.abstention
         self.abstains_since = abstention.since
         abstention.is_saved = abstention.since is not None
+
+    def save_copies(self, engine: Engine) -> None:
+        self.copies = engine.copies.to_save
+        engine.copies.on_saved(self.copies)
 
     def save_addresses(self, engine: Engine, now: int) -> None:
         if now >= self._refresh_at:
@@ -29,4 +36,5 @@ class SimMembershipFiles:
 
     def for_new_id(self) -> SimMembershipFiles:
         """Return the files as a server reads them after it has archived its data."""
-        return SimMembershipFiles(None if self.abstains_since is None else 0, self.addresses)
+        since = None if self.abstains_since is None else 0
+        return SimMembershipFiles(since, self.addresses, self.copies)

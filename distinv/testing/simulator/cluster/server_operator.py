@@ -30,6 +30,13 @@ class Operator:
             server.engine.change_vote(node, server.now, votes=votes)
             server.wake_now()
 
+    def remove_copy(self, node: NodeId) -> bool:
+        """Ask this leader to stop watching a copy, and return whether it confirms that."""
+        server = self._server
+        assert server.engine is not None
+        server.world.copies.release(node)
+        return server.engine.copies.remove(node, stops=False)
+
     def revoke(self, name: str) -> None:
         """Revoke the client with this name, if the server is the leader."""
         server = self._server
@@ -71,5 +78,6 @@ class Operator:
         server = self._server
         if server.engine is not None:
             server.world.abstentions.exempt(server.node_id)  # A restart lets it rejoin.
+            server.world.copies.release(server.node_id)
             server.engine.leaving.begin(server.now)
             server.wake_now()

@@ -288,6 +288,7 @@ class SimServer(Process):
             lost_journal=opened.lost_journal,
             abstains_since=self.files.abstains_since,
             addresses=self.files.addresses,
+            copies=self.files.copies,
         )
         self.engine = Engine(context, start, self._backend())
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
@@ -601,6 +602,8 @@ class SimServer(Process):
         if engine.joined_cluster:
             self.affiliation = self.affiliation.with_id(engine.joined_cluster, self.node_id)
             self.files.save_abstention(engine)
+            self.world.copies.check(self.name, self.files.copies, engine.copies.to_save)
+            self.files.save_copies(engine)
             if self.keeps_addresses:
                 self.files.save_addresses(engine, self.world.now)
         if engine.repair.damage and not self.is_spoiled:
@@ -648,6 +651,7 @@ class SimServer(Process):
 
     def _carry_out(self, engine: Engine, turn: Turn) -> None:
         """Perform the I/O that a turn asks for, unless a trap crashes the server on the way."""
+        self.world.copies.observe(self.name, engine)
         for line in turn.lines:
             self.world.note(self.name, line.text, text=line.level != "debug")
             if line.error is not None:

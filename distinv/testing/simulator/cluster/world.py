@@ -21,6 +21,7 @@ from attrs import define, frozen
 from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.testing.simulator.checks.abstentions import Abstentions
+from distinv.testing.simulator.checks.copies import CopyChecks
 from distinv.testing.simulator.checks.history import History
 from distinv.testing.simulator.cluster.settings import (
     EVENTS_MAX,
@@ -195,6 +196,7 @@ class World(EventQueue):
         self.config = config = plan.make_config()
         self.random = Random(f"world {seed} {plan.stream}")
         self.abstentions = Abstentions()
+        self.copies = CopyChecks()
         self.history = History(
             config.limits, shared_log=plan.shared_log, lacks_plugins=plan.lacks_plugins
         )
