@@ -23,7 +23,7 @@ _DATA_FILE = re.compile(
 )
 """The files that hold or describe the server's copy of the cluster's data."""
 _PERMANENT_FILE = re.compile(
-    r"lock|(keyring|cluster-membership|never-vote|server-addresses)(\.new)?|up-to-date"
+    r"lock|(keyring|cluster-membership|never-vote|server-addresses|watched-copies)(\.new)?|up-to-date"
 )
 """The files that stay when the server starts over."""
 

@@ -297,6 +297,14 @@ distinv/core/abstention.py
  2. A saved removal ends only with a promotion.
     core/test_reconfiguration.py::test_removal_outlasts_restarts_until_a_promotion
 
+distinv/server/peers/copies.py
+ 1. A copy stays watched until it is removed, promoted or replaced.
+    runtime/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
+ 2. A copy is credited only with entries that it has stored.
+    runtime/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
+ 3. A removal is confirmed only after a majority has saved it.
+    runtime/test_copies.py::test_removal_of_a_copy_waits_until_a_majority_has_saved_it
+
 distinv/server/peers/affiliation.py
  1. A directory that has been part of a cluster founds no other, and joins no other.
     runtime/test_affiliation.py::test_server_that_was_fetching_its_first_snapshot_founds_no_cluster

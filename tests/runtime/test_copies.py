@@ -15,6 +15,7 @@ from support.virtual_time import run_without_threads
 from distinv import InvalidRequest
 from distinv.cli.cluster.status import show
 from distinv.cli.doctor.diagnosis import diagnose
+from distinv.core.follower import Follower
 from distinv.runtime.copies_file import COPIES_FILE, read_copies
 from distinv.runtime.maintenance.recovery import recover
 from distinv.telemetry.metrics import ServerMetrics
@@ -202,6 +203,22 @@ async def test_copy_age_gauge_ends_with_the_removal(cluster):
         await client.remove_server("branch")
         await anyio.sleep(SETTLE_S)
         assert registry.get_sample_value("distinv_copy_age_seconds", labels) is None
+
+
+@pytest.mark.slow
+async def test_copy_that_responds_but_stores_nothing_ages(cluster, monkeypatch):
+    acknowledged = Follower._acknowledged
+
+    def unless_copy(follower):
+        return 1 if follower._node.abstains else acknowledged(follower)
+
+    async with office(cluster), running(branch(cluster)), cluster.client() as client:
+        monkeypatch.setattr(Follower, "_acknowledged", unless_copy)
+        await client.put_item("MUG")
+        (copy,) = await copies(cluster)
+        assert copy.connected
+        assert copy.lag > 0
+        assert copy.age_us > 2e6
 
 
 async def test_restarted_cluster_knows_that_its_copy_lacks_entries(cluster):
