@@ -94,15 +94,12 @@ class Applier:
     def is_informed(self) -> bool:
         """Whether `known_commit` is current, because this server is serving or hears a leader."""
         node = self._context.node
-        if type(node.role) is Follower:
-            return node.leader is not None and node.role.leader_commit > 0
-        return node.serving
+        return node.serving or (type(node.role) is Follower and node.role.leader_commit > 0)
 
     def check_backlog(self) -> bool:
         """Sample the store's progress, and return whether it is too far behind to serve soon."""
         node = self._context.node
-        is_informed = node.serving or (type(node.role) is Follower and node.role.leader_commit > 0)
-        if is_informed:
+        if self.is_informed:
             self._backlog.observe(commit=self.known_commit, applied=node.applied, now=node.now)
         if node.serving and node.owns_log:
             return False  # No other server could serve the leader's clients sooner.

@@ -18,10 +18,11 @@ from distinv import Cluster
 from distinv.cli.main import main
 from distinv.errors import OutcomeUnknown, StorageError
 from distinv.runtime.applied import read_mark
-from distinv.runtime.maintenance import backlog
+from distinv.runtime.maintenance import backlog, doubts
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
+from distinv.runtime.up_to_date import up_to_date_at_us
 from distinv.sharedlog.memory import MemoryLogService
 
 pytestmark = pytest.mark.anyio
@@ -38,6 +39,7 @@ def anyio_backend(virtual_time: object) -> object:
 def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     """Do not wait for a flush, because the backup blocks the servers' own thread."""
     monkeypatch.setattr(backlog, "_FLUSH_WAIT_S", 0)
+    monkeypatch.setattr(doubts, "_RUNNING_AGE_US", 3_600_000_000)
 
 
 @asynccontextmanager
@@ -68,6 +70,14 @@ async def test_backup_of_a_hanging_or_killed_server_is_complete(kind: str, tmp_p
         digest = (await till.digest()).value
     assert {(each.seq, each.digest, each.warning) for each in saved} == {(SEQ, digest, "")}
     assert restore(saved[-1].path, tmp_path / "restored").digest == digest
+
+
+@pytest.mark.parametrize("kind", ["three voters", "shared log"])
+async def test_every_server_records_that_it_is_up_to_date(kind: str, tmp_path: Path) -> None:
+    log = MemoryLogService().open if kind == "shared log" else None
+    async with selling(tmp_path, 3, log=log) as (servers, _):
+        directories = [tmp_path / server.server_name for server in servers]
+        await eventually(lambda: all(map(up_to_date_at_us, directories)))
 
 
 async def test_backup_omits_uncommitted_command(
