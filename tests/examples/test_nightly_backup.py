@@ -1,0 +1,82 @@
+"""The files in examples/deploy/backup keep good backups, and report every other outcome."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from distinv import InventoryStore
+from distinv.cli.main import make_parser
+
+FOLDER = Path(__file__).parents[2] / "examples" / "deploy" / "backup"
+
+pytestmark = pytest.mark.slow
+
+
+def run(*command):
+    if shutil.which(command[0]) is None:
+        pytest.skip(f"{command[0]} is not installed")
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    return subprocess.run(command, capture_output=True, text=True, env=os.environ | {"PATH": path})
+
+
+def test_nightly_backup_deletes_an_old_file_only_after_a_good_backup(tmp_path):
+    old = [tmp_path / f"nightly-200001{day:02}.backup" for day in range(1, 31)]
+    for file in old:
+        file.touch()
+    job = ("sh", FOLDER / "nightly-backup", tmp_path, "--store", tmp_path / "stock.db")
+    failed = run(*job)
+    assert (failed.returncode, "does not exist" in failed.stderr) == (2, True)
+    with InventoryStore(tmp_path / "stock.db") as store:
+        store.put_location("cellar")
+        warned = run(*job)
+        assert (warned.returncode, "is empty" in warned.stderr) == (1, True)
+        assert sorted(tmp_path.glob("*.backup")) == old
+        (doubtful,) = tmp_path.glob("*.doubtful")
+        doubtful.unlink()
+        store.put_item("MUG")
+        assert run(*job).returncode == 0
+    *kept, newest = sorted(tmp_path.glob("*.backup"))
+    assert kept == old[1:]
+    assert newest.stat().st_size
+
+
+def test_backup_jobs_pass_valid_options():
+    unit = (FOLDER / "distinv-backup.service").read_text()
+    _, job = yaml.safe_load_all((FOLDER / "cronjob.yaml").read_text())
+    (container,) = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
+    for arguments in re.search(r"ExecStart=\S+(.*)", unit)[1].split(), container["args"]:
+        assert make_parser().parse_args(["backup", *arguments]).cluster == "shop"
+
+
+def test_systemd_accepts_the_backup_units(tmp_path):
+    for unit in FOLDER.glob("distinv-backup*"):
+        text = unit.read_text().replace("/opt/distinv/bin/nightly-backup", sys.executable)
+        (tmp_path / unit.name).write_text(text)
+    ran = run("systemd-analyze", "verify", *tmp_path.glob("distinv-backup*"))
+    assert (ran.returncode, "distinv-backup" in ran.stderr) == (0, False), ran.stderr
+
+
+def test_backup_alert_fires_after_a_missed_night_and_without_any_success(tmp_path):
+    name = 'kube_cronjob_status_last_successful_time{cronjob="distinv-backup"}'
+    success = [{"series": name, "values": "0x1700"}]
+    tests = []
+    for series, time, firing in (success, "25h", 0), (success, "27h", 1), ([], "1h", 1):
+        query = {
+            "expr": 'count(ALERTS{alertstate="firing"}) or vector(0)',
+            "eval_time": time,
+            "exp_samples": [{"labels": "{}", "value": firing}],
+        }
+        tests.append({"interval": "1m", "input_series": series, "promql_expr_test": [query]})
+    file = tmp_path / "test.yaml"
+    file.write_text(json.dumps({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": tests}))
+    ran = run("promtool", "test", "rules", file)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
