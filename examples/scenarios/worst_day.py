@@ -2,9 +2,11 @@
 
     python examples/scenarios/worst_day.py
     python examples/scenarios/worst_day.py --retail online_retail.csv.gz
+    python examples/scenarios/worst_day.py --ending copy
 
 The morning's backup is restored, and the programs are restarted. Nobody enters a sale again, and
 the books must still equal the shelf. `worst_day_programs.py` has the till and the web shop.
+With `--ending copy`, a branch's copy takes over instead, and also saves the work of a warehouse.
 
 `--retail` takes the sales and returns from the "Online Retail" data set (Chen, D. (2015), UCI
 Machine Learning Repository, CC BY 4.0). Its stock adjustments are left out, because neither a till
@@ -22,15 +24,16 @@ import shutil
 import sys
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import AsyncExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import anyio
 import retail_data
 from retail_data import Movement
 from stage import Log, Report, UsageError, describe, run_example
 from trading import open_shop
-from worst_day_shop import Program, Shop
+from worst_day_copy import DayWithCopy, branch_server
+from worst_day_shop import Shop, run_distinv, split, wait_for_receipts
 
 from distinv import InventoryClient
 from distinv.runtime.download import download_backup
@@ -43,17 +46,22 @@ CATCH_UP_S = 600
 async def worst_day(options: argparse.Namespace, log: Log) -> Report:
     invoices, names = read_invoices(options.retail)
     opening = retail_data.opening_stock(invoices)
-    async with ServerProcesses(3, cluster="worst-day") as servers:
+    async with ServerProcesses(3, cluster="worst-day") as servers, AsyncExitStack() as stack:
         async with servers.client("office") as office:
             await open_shop(office, names, opening)
         log(f"08:00 Three servers, two tills and a web shop open with {len(names):,} items.")
-        shop = Shop(servers, opening)
-        try:
-            await shop.start()
+        branch = None
+        if options.ending == "copy":
+            branch = await stack.enter_async_context(branch_server(servers))
+        shop = Shop(servers, opening, branch)
+        stack.push_async_callback(shop.kill)
+        await shop.start()
+        if branch is None:
             await live_through_the_day(shop, servers, invoices, log)
-            return await close_the_books(shop, servers, log)
-        finally:
-            await shop.kill()
+            return await close_the_books(shop, servers, [], log)
+        day = DayWithCopy(shop, servers, branch, log)
+        figures = await day.live_through(invoices)
+        return await close_the_books(shop, servers, day.problems, log) | figures
 
 
 async def live_through_the_day(
@@ -93,6 +101,8 @@ async def live_through_the_day(
 
     await shop.start()
     log("16:05 The programs are restarted. Nobody enters a sale again.")
+    for till in shop.tills:
+        await wait_for_receipts(till, CATCH_UP_S)  # The web shop stays closed meanwhile.
     await shop.reconcile()
     await shop.trade(evening)
     await shop.ship_parcel()
@@ -101,18 +111,18 @@ async def live_through_the_day(
 async def restore(servers: ServerProcesses, backup: Path) -> None:
     """Restore one server. The others start empty, and copy its data."""
     first, *others = servers.servers
-    command = ["distinv", "restore", str(backup), "--data", str(first.data_dir)]
-    await anyio.run_process([sys.executable, "-m", *command])
+    await run_distinv("restore", str(backup), "--data", str(first.data_dir))
     await first.start()
     for server in others:
         server.launch()
     await servers.wait_ready()
 
 
-async def close_the_books(shop: Shop, servers: ServerProcesses, log: Log) -> Report:
-    problems = []
+async def close_the_books(
+    shop: Shop, servers: ServerProcesses, problems: list[str], log: Log
+) -> Report:
     for till in shop.tills:
-        problems += await wait_for_receipts(till)
+        problems += await wait_for_receipts(till, CATCH_UP_S)
     await shop.reconcile()
     log(
         "18:00 The tills took {till_sales:,} sales and {returns:,} returns, and refused none.\n"
@@ -129,16 +139,6 @@ async def close_the_books(shop: Shop, servers: ServerProcesses, log: Log) -> Rep
     else:
         log(f"      The books equal the shelf for every item: {shop.shelf.total():,} units.")
     return describe(statuses, digest.value, problems + wrong) | shop.counts
-
-
-async def wait_for_receipts(till: Program) -> list[str]:
-    """Wait until a till has booked all receipts, or return the reasons why it cannot."""
-    deadline = anyio.current_time() + CATCH_UP_S
-    while waits := await till.ask("catch_up"):
-        if "servers" not in waits or anyio.current_time() > deadline:
-            return [f"{till.name} has unbooked receipts: {reason}" for reason in waits.values()]
-        await anyio.sleep(1)
-    return []
 
 
 async def differences(office: InventoryClient, shelf: Counter[str]) -> list[str]:
@@ -172,14 +172,15 @@ def read_invoices(path: Path | None) -> tuple[list[Movement], Mapping[str, str]]
     return invoices, retail_data.names(lines)
 
 
-def split(invoices: list[Movement], parts: int) -> list[list[Movement]]:
-    total = len(invoices)
-    return [invoices[total * part // parts : total * (part + 1) // parts] for part in range(parts)]
-
-
 def main() -> int:
     parser = argparse.ArgumentParser(description="Take a shop through its worst day.")
     parser.add_argument("--retail", metavar="FILE", type=Path, help="an Online Retail CSV file")
+    parser.add_argument(
+        "--ending",
+        choices=("backup", "copy"),
+        default="backup",
+        help="restore a backup (the default), or recover the copy in a branch",
+    )
     parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
     parser.set_defaults(backend="asyncio")
     for name in "DISTINV_CLUSTER", "DISTINV_KEY", "DISTINV_SERVERS":

@@ -18,7 +18,7 @@ from anyio.streams.buffered import BufferedByteReceiveStream
 from retail_data import Movement
 
 from distinv.errors import DistinvError
-from distinv.testing.processes import ServerProcesses
+from distinv.testing.processes import ServerProcess, ServerProcesses
 
 PROGRAMS = Path(__file__).with_name("worst_day_programs.py")
 RESPONSE_BYTES_MAX = 10_000_000
@@ -32,11 +32,15 @@ class Refused(DistinvError):
 class Program:
     """A process that runs `worst_day_programs.py`."""
 
-    def __init__(self, name: str, servers: ServerProcesses, since: datetime) -> None:
+    def __init__(
+        self, name: str, servers: ServerProcesses, since: datetime, branch: ServerProcess | None
+    ) -> None:
         self.name = name
         self._log = servers.directory / f"{name}.log"
         file = servers.directory / f"{name}.db"
         addresses = [server.place.bind for server in servers.servers]
+        if branch is not None:
+            addresses.append(branch.place.bind)
         arguments = [PROGRAMS, name, file, servers.cluster, since, *addresses]
         self._command = [sys.executable, *map(str, arguments)]
         self._process: Process | None = None
@@ -71,10 +75,12 @@ class Program:
 
 
 class Shop:
-    def __init__(self, servers: ServerProcesses, opening: Mapping[str, int]) -> None:
+    def __init__(
+        self, servers: ServerProcesses, opening: Mapping[str, int], branch: ServerProcess | None
+    ) -> None:
         since = datetime.now(UTC)
-        self.tills = [Program(name, servers, since) for name in ("till-1", "till-2")]
-        self.web = Program("web", servers, since)
+        self.tills = [Program(name, servers, since, branch) for name in ("till-1", "till-2")]
+        self.web = Program("web", servers, since, branch)
         self.programs = [*self.tills, self.web]
         self.shelf = Counter(opening)
         """The units that are physically in the shop, by SKU."""
@@ -137,3 +143,22 @@ class Shop:
             await self.web.ask("ship", self._parcel.reference, self._parcel.lines)
             self.shelf.subtract(self._parcel.lines)
             self._parcel = None
+
+
+async def wait_for_receipts(till: Program, timeout: float) -> list[str]:
+    """Wait until a till has booked all receipts, or return the reasons why it cannot."""
+    deadline = anyio.current_time() + timeout
+    while waits := await till.ask("catch_up"):
+        if "servers" not in waits or anyio.current_time() > deadline:
+            return [f"{till.name} has unbooked receipts: {reason}" for reason in waits.values()]
+        await anyio.sleep(1)
+    return []
+
+
+def split(invoices: list[Movement], parts: int) -> list[list[Movement]]:
+    total = len(invoices)
+    return [invoices[total * part // parts : total * (part + 1) // parts] for part in range(parts)]
+
+
+async def run_distinv(*arguments: str) -> None:
+    await anyio.run_process([sys.executable, "-m", "distinv", *arguments], stderr=None)

@@ -224,6 +224,14 @@ def test_worst_day_ends_with_books_that_equal_the_shelf() -> None:
 
 
 @pytest.mark.slow
+def test_worst_day_with_a_copy_enters_only_the_papers_that_had_not_reached_it() -> None:
+    status, report = run("worst_day.py", "--ending", "copy", timeout=worst_day.CATCH_UP_S)
+    assert (status, report["problems"]) == (0, [])
+    assert (report["papers"], report["entered_again"]) == (64, 3)
+    assert set(report["copy_lag_ms"]) == {"median", "max"}
+
+
+@pytest.mark.slow
 def test_worst_day_fails_if_a_till_loses_its_journal_too(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
