@@ -59,6 +59,8 @@ class Startup:
     former_ids: tuple[NodeId, ...] = ()
     """The ids that this server has given up."""
     abstention: Abstention = field(factory=Abstention)
+    is_delivering: Callable[[NodeId, int], bool] = lambda peer, since: False
+    """See `Endpoint.is_delivering`."""
     log: Log = field(init=False)
     """The sequencer's log. The election is created before the sequencer, and reads names here."""
 
@@ -116,6 +118,7 @@ class Sequencer(ABC):
         self.self_id = self_id = startup.self_id
         self.former_ids = startup.former_ids
         self.abstention = startup.abstention
+        self.is_delivering = startup.is_delivering
         self.server_name = startup.server_name
         self.cluster_name = startup.cluster_name
         self.timing = timing = startup.timing
@@ -314,12 +317,17 @@ class Sequencer(ABC):
 
     @property
     def has_client_data(self) -> bool:
-        """Whether the applied state may hold client data. Once true, it stays true."""
+        """Whether the applied state may hold client data."""
         return self._has_client_data
 
     def mark_used(self) -> None:
         """Record that an applied entry or a snapshot contained client data."""
         self._has_client_data = True
+
+    def mark_unused(self) -> None:
+        """Record that the applied state holds no client data any more."""
+        if self.owns_log:  # A cluster on a shared log never dissolves.
+            self._has_client_data = False
 
     @property
     def identified(self) -> bool:

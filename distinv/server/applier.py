@@ -252,8 +252,7 @@ class Applier:
             self.defer_until = 0  # A backlog that has been started is finished without delay.
         else:
             self.defer_until = now + context.timing.heartbeat_us  # Invariant 3.
-        if not context.node.has_client_data and machine.has_client_data:
-            context.node.mark_used()
+        self._report_client_data()
         context.step(events.EntryApplied(index), now)
         if self._watchers.waiting:
             self._watchers.on_applied()
@@ -264,6 +263,18 @@ class Applier:
         reads = self._client_handler.reads
         if reads.linearizable or reads.behind:
             reads.serve()
+
+    def _report_client_data(self) -> None:
+        """Keep the node's `has_client_data` equal to the store's, which can also become false.
+
+        A session counts only below protocol 4, and a damaged store only until it is replaced.
+        """
+        node = self._context.node
+        has_client_data = self._context.machine.has_client_data
+        if has_client_data and not node.has_client_data:
+            node.mark_used()
+        elif node.has_client_data and not has_client_data:
+            node.mark_unused()
 
     def _sample(self, entry: Entry) -> None:
         """Sample the state after `entry`, unless later samples in the log would displace it."""
@@ -283,6 +294,7 @@ class Applier:
     def on_reopened(self, machine: Machine, now: int) -> None:
         """Switch to `machine`, whose position is in the log, and apply the later entries again."""
         self.use(machine)
+        self._report_client_data()
         self._control.keys.enforce(machine.dropped_keys)
         follow_limits(self._context)
         self._context.step(events.EntryApplied(machine.position.index), now)
@@ -293,6 +305,7 @@ class Applier:
         """Switch to `machine`, which was opened on a received snapshot."""
         index = head.position.index
         self._context.machine = machine
+        self._report_client_data()
         self.commit = max(self.commit, index)
         self._control.keys.enforce(machine.dropped_keys)
         follow_limits(self._context)
