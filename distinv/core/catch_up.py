@@ -3,6 +3,9 @@
 The leader probes the follower with an empty `Append`. It then sends the missing entries in chunks,
 or tells the follower to fetch a snapshot. Once the follower has been sent the whole log, it gets
 new entries from `pacing.py` again. `progress.Mode` names these states.
+
+Invariant: a timer never resends a backlog that the link is still delivering. The link repairs its
+own losses or reports a reset, and a second copy could only wait behind the first.
 """
 
 from __future__ import annotations
@@ -47,7 +50,8 @@ class CatchUp:
         """
         node = self._node
         stall_us = node.with_writes_us(node.timing.pull_stall_us, 2)
-        if node.now - progress.progressed_at >= stall_us:
+        since = node.now - stall_us
+        if progress.progressed_at <= since and not node.is_delivering(peer, since):
             progress.progressed_at = node.now
             # Keep `streams_since`: a follower that is missing only a few entries still counts as
             # keeping up.

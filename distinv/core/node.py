@@ -563,7 +563,7 @@ def _on_pull(node: Node, source: NodeId, message: Pull) -> None:
         conflict = node.log.position(after.index) is not None
         matches = node.log.guess_match(after.index - conflict, after.ballot)
         node.send(source, PullReply(message.ballot, after, (), True, matches, base))
-    else:
+    elif not node.is_delivering(source, node.now):  # The candidate repeats its request meanwhile.
         node.emit(SendEntries(source, message.ballot, after, message.until_index, True))
 
 

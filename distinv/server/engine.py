@@ -651,6 +651,7 @@ def _startup_of(context: Context, start: Start) -> Startup:
         has_client_data=has_client_data,
         speaks=context.endpoint.speaks,
         boot=context.endpoint.boot,
+        is_delivering=context.endpoint.is_delivering,
         committed=start.committed,
         former_ids=start.affiliation.former_ids(context.endpoint.self_id),
         abstention=Abstention(

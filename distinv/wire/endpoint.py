@@ -390,6 +390,14 @@ class Endpoint:
             return Transfer(NEVER), Transfer(NEVER)
         return known.transfers
 
+    def is_delivering(self, peer: NodeId, since: int) -> bool:
+        """Return whether the link to the peer has a backlog, or a slow transfer after `since`."""
+        known = self._peers.get(peer)
+        if known is None:
+            return False
+        _, outgoing = known.transfers
+        return known.has_backlog or outgoing.slow_at > max(since, 0)
+
     def round_trip_to(self, peer: NodeId) -> int:
         """Return the shortest round trip to the peer in microseconds, or 0 if it is unknown."""
         known = self._peers.get(peer)

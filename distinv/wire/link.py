@@ -21,7 +21,8 @@ connection or a full queue loses is requested as soon as a later segment or anno
 
 On a long path, the window alone would leave the path idle for most of each round trip. A sender
 that is limited by the window therefore extends it for as long as the round-trip time stays near its
-minimum. It gives the extension back when a queue builds up or segments are lost.
+minimum. It gives the extension back when a queue builds up or segments are lost. On a slow line,
+even the plain window is too much, and `bottleneck` limits both new and retransmitted segments.
 
 Messages wait in a queue until the window has room for them. Invariant: the queue never exceeds
 `queue_capacity`, which holds everything that flow control lets a process send at once. A smaller
@@ -44,6 +45,7 @@ from attrs import frozen
 
 from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
+from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, UNLIMITED, Bottleneck
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
@@ -126,6 +128,8 @@ class _Segment(msgspec.Struct):
     first_sent_at: int
     bytes_after: int
     """Number of bytes that remained in the queue when this segment was cut."""
+    offset: int
+    """Number of bytes in all earlier segments of the stream."""
     retransmitted: bool = False
 
 
@@ -159,6 +163,8 @@ class LinkSender:
         self._window_bytes = self._limits.link_window_bytes
         self._extension_bytes = 0
         """Number of bytes that may be in flight in addition to `_window_bytes`."""
+        self._bottleneck = Bottleneck(EXTENDED_WINDOWS * self._window_bytes)
+        self._acked_bytes = 0
         self._retransmits: dict[int, None] = {}
         """Segments to retransmit, in the order in which they were requested."""
         self._retransmit_at = 0
@@ -197,6 +203,11 @@ class LinkSender:
     def waiting_bytes(self) -> int:
         """Number of queued bytes that have not been sent yet."""
         return self._stream.waiting_bytes
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether more than a few small messages have yet to be acknowledged."""
+        return self._stream.waiting_bytes + self._in_flight_bytes > FLOOR_BYTES
 
     @property
     def retransmitting(self) -> bool:
@@ -242,6 +253,10 @@ class LinkSender:
             # One burst never exceeds the plain window, which fits in the receiver's socket buffer.
             window_bytes += min(self._extension_bytes, self._in_flight_bytes)
             end += (EXTENDED_WINDOWS - 1) * self._limits.link_window_fragments
+        limit_bytes = self._bottleneck.limit_bytes
+        if limit_bytes < window_bytes:
+            window_bytes = limit_bytes
+            segment_bytes = min(segment_bytes, limit_bytes // WINDOW_FLOOR_SEGMENTS)
         while (size := stream.waiting_bytes) and seq < end:
             if size > segment_bytes:
                 size = segment_bytes
@@ -256,7 +271,8 @@ class LinkSender:
             payload = stream.cut(size)
             chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
-            flight.append(_Segment(payload, now, now, stream.waiting_bytes))
+            offset = self._acked_bytes + self._in_flight_bytes
+            flight.append(_Segment(payload, now, now, stream.waiting_bytes, offset))
             self._in_flight_bytes += size
             seq += 1
         if seq > first:
@@ -264,7 +280,7 @@ class LinkSender:
             if self._timeout_at == NEVER:
                 self._arm_timeout(now)
         self.wake_at = min(self._timeout_at, self._probe_at)
-        if self._retransmits:
+        if self._retransmits and self._retransmit_at > now:
             self.wake_at = min(self.wake_at, self._retransmit_at)
         return chunks
 
@@ -277,10 +293,13 @@ class LinkSender:
             self._announce = False
             chunks.append(encode_announce(self.epoch, self._next))
         budget = self._window_bytes if self._retransmit_at <= now else 0
-        while self._retransmits and budget > 0:
-            seq = next(iter(self._retransmits))
-            del self._retransmits[seq]
+        for seq in list(self._retransmits):
+            if budget <= 0:
+                break
             segment = self._in_flight[seq - self._base]
+            if segment.offset - self._acked_bytes >= self._bottleneck.limit_bytes:
+                continue  # The acknowledgement of an earlier segment will make room.
+            del self._retransmits[seq]
             segment.sent_at = now
             segment.retransmitted = True
             self._stats.repaired_segments += 1
@@ -325,6 +344,17 @@ class LinkSender:
                 not retransmitted or segment.sent_at > retransmitted.sent_at
             ):
                 retransmitted = segment
+        acked_bytes = before_bytes - self._in_flight_bytes
+        self._acked_bytes += acked_bytes
+        if before_bytes > FLOOR_BYTES // 2:
+            last_sent_at = max(segment.sent_at, (retransmitted or segment).sent_at)
+            self._bottleneck.on_ack(
+                acked_bytes=acked_bytes,
+                flight_bytes=before_bytes,
+                sample_us=now - last_sent_at,
+                shortest_us=self._shortest_us,
+                now=now,
+            )
         if segment.bytes_after:
             self.transfer.advance(now)
         elif self.transfer.is_open:
@@ -346,7 +376,7 @@ class LinkSender:
             if sample_us < self._shortest_us:
                 self._shortest_us = sample_us
             if self._extension_bytes or self._shortest_us >= _LONG_PATH_US:
-                self._adjust_extension(sample_us, before_bytes - self._in_flight_bytes)
+                self._adjust_extension(sample_us, acked_bytes)
         full_bytes = self._limits.link_window_bytes
         if self._window_bytes < full_bytes:
             step_bytes = max(full_bytes // _WINDOW_STEP_DIVISOR, self._segment_bytes)
@@ -365,9 +395,13 @@ class LinkSender:
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:
         # Skip segments whose last retransmission may still be in flight.
         settled = now - max(self._timing.link_nak_us // 2, self._smoothed_us)
+        if self._bottleneck.limit_bytes < UNLIMITED:
+            settled -= 2 * QUEUE_US  # The delay swings around its average.
         for seq in range(max(first, self._base), min(first + count, self._next)):
             segment = self._in_flight[seq - self._base]
             if not segment.retransmitted or segment.sent_at <= settled:
+                if segment.retransmitted and seq not in self._retransmits:
+                    self._bottleneck.on_requested(len(segment.payload), self._in_flight_bytes)
                 self._retransmits[seq] = None
                 # A path with a short queue drops datagrams before its delay grows.
                 self._extension_bytes -= self._extension_bytes // _WINDOW_STEP_DIVISOR

@@ -99,6 +99,10 @@ class Peer:
         return self._receiver.transfer, self._sender.transfer
 
     @property
+    def has_backlog(self) -> bool:
+        return self._sender.has_backlog
+
+    @property
     def round_trip_us(self) -> int:
         return self._sender.round_trip_us
 

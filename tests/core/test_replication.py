@@ -353,3 +353,25 @@ def test_deposed_leader_returns_the_commands_it_did_not_append() -> None:
     assert not leader.leads
     assert [each.number for each in leader.not_appended] == [2]  # type: ignore[union-attr]
     assert cluster.run(5_000, lambda: cluster.numbers() == [1]), "the appended command may survive"
+
+
+def test_leader_does_not_probe_while_the_link_is_delivering() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    leader.node.is_delivering = lambda peer, since: True
+    cluster.hold(lambda message: isinstance(message, Append))
+    leader.submit(1)
+    assert not cluster.run(1_000, lambda: progress(leader, 3).mode is Mode.PROBE)
+    leader.node.is_delivering = lambda peer, since: False
+    assert cluster.run(100, lambda: progress(leader, 3).mode is Mode.PROBE)
+
+
+def test_repeated_pull_is_ignored_while_the_link_is_delivering() -> None:
+    cluster = CoreCluster()
+    source = cluster[2]
+    pull = events.Received(A, Pull(ONE, ORIGIN, 1, source.node.log.last.ballot))
+    source.turn(pull)
+    source.node.is_delivering = lambda peer, since: True
+    source.turn(pull)
+    assert len(cluster.messages(PullReply, 2, 1)) == 1

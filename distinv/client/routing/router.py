@@ -446,7 +446,11 @@ class Router:
         self._settle_at = None
         best = self.table.best_alive(self.finder.lost_at, self._avoid)
         if self.current is None and best is not None:
+            has_left_follower = self._avoid not in (None, self.table.leader)
             self.attach(best, now)
+            if has_left_follower:
+                # A lagging copy nearby would always answer before a distant leader.
+                self.keep_pinging_leader(now)
 
     def _stop_waiting_for_leader(self, now: int) -> None:
         """Make the waits for the leader expire now, because there is no way to reach it."""
