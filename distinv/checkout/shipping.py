@@ -10,7 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from attrs import evolve
+from msgspec.structs import replace
+
 from distinv.api import calls, paging, query_builders
+from distinv.api.arguments import as_happened
 from distinv.api.history.features import Feature, all_support
 from distinv.checkout import doubts, origins, repeats, reserving
 from distinv.checkout.baskets import (
@@ -26,7 +30,13 @@ from distinv.checkout.baskets import (
 from distinv.checkout.context import Context
 from distinv.checkout.order_change import OrderChange
 from distinv.checkout.statements import Parcel, contents_of, without_skus
-from distinv.errors import InsufficientStock, InvalidRequest, Refused, VersionMismatch
+from distinv.errors import (
+    InsufficientStock,
+    InvalidLocation,
+    InvalidRequest,
+    Refused,
+    VersionMismatch,
+)
 from distinv.inventory.protocol.rejections import Reason, error_of
 
 
@@ -97,7 +107,7 @@ async def _attach(context: Context, unreserved: Parcel) -> None:
     try:
         change = await reserving.adding(context, parcel.lines)
         await context.writer.send(change, needs_memo=needs_memo)
-    except InsufficientStock:
+    except (InsufficientStock, InvalidLocation):
         present = await origins.in_the_books(context.supply, parcel)
         short = without(parcel.lines, present)
         if short and not is_fact:
@@ -106,8 +116,18 @@ async def _attach(context: Context, unreserved: Parcel) -> None:
 
 
 async def _attach_as_backorder(context: Context, lines: Basket) -> None:
+    backorder = calls.backorder(lines, reference=context.order.reference)
+    if context.statement.rules.parcels_are_facts:
+        # In this form, a backorder accepts discontinued items and unsellable locations.
+        (operation,) = backorder.operations
+        fact = replace(operation, about=as_happened(operation.about, True))
+        change = OrderChange(context.order, happened=True)
+        change.create(evolve(backorder, operations=(fact,)))
+        with suppress(VersionMismatch):
+            await context.writer.send(change)
+            return
     change = OrderChange(context.order)
-    change.create(calls.backorder(lines, reference=context.order.reference))
+    change.create(backorder)
     await context.writer.send(change)
 
 

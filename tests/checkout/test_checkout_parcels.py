@@ -72,6 +72,18 @@ def test_refused_line_holds_up_no_other_item(store, checkout, clock, line, error
         assert mugs(store) == (3, 1)
 
 
+def test_parcel_is_booked_although_its_goods_are_not_for_sale(store, checkout, clock):
+    store.put_item("LAMP", discontinued=True)
+    store.put_location("back", sellable=False)
+    lines = [Line("LAMP", 1), *at("back")]
+    checkout.reserve(1, ONE)
+    with pytest.raises(InvalidRequest, match="sellable"):
+        checkout.ship(1, lines)
+    for _ in range(2):
+        answer(checkout, "shipped", lines)
+    assert (mugs(store), net(store, "back"), net(store, sku="LAMP")) == ((5, 0), -1, -1)
+
+
 def test_line_is_booked_once_its_item_exists(store, checkout, clock):
     left = clock.later()
     with pytest.raises(UnknownItem):

@@ -70,9 +70,19 @@ class ReserveFrom(BaseOperation, frozen=True, tag=24):
         return self.sourcing.touches(self.lines, self.location)
 
 
-@operation(since=3, right="sell", kind=Kind.BACKORDER, reason=None, across=Across.REJECTED)
+@operation(
+    since=3,
+    right="sell",
+    kind=Kind.BACKORDER,
+    reason=None,
+    across=Across.REJECTED,
+    may_have_happened=True,
+)
 class Backorder(BaseOperation, frozen=True, tag=28):
-    """Create a reservation that waits for its goods."""
+    """Create a reservation that waits for its goods.
+
+    Only `Checkout` sends it with `Happened`, for goods that have left, and fulfills it next.
+    """
 
     lines: tuple[LineRow, ...]
     location: str
