@@ -153,7 +153,7 @@ def _responses(operation: Operation, schemas: Schemas) -> dict[str, Any]:
         "default": {
             "description": "The request was rejected, the cluster is unavailable, or the "
             "outcome is unknown",
-            "headers": _headers("Retry-After", "WWW-Authenticate"),
+            "headers": _error_headers(operation),
             "content": {"application/problem+json": {"schema": reference("Problem")}},
         },
     }
@@ -173,6 +173,15 @@ def _success_headers(operation: Operation) -> dict[str, Any]:
     if operation.name in ("export", "ledger", "level", "list_levels"):
         names.append(WARNING_HEADER)
     if operation.name in ("put_location", "execute", "reserve", "backorder", "commit"):
+        names.append(WARNING_HEADER)
+    if operation.name in ("put_checkout", "list_checkouts"):
+        names.append(WARNING_HEADER)
+    return _headers(*names)
+
+
+def _error_headers(operation: Operation) -> dict[str, Any]:
+    names = ["Retry-After", "WWW-Authenticate"]
+    if operation.name == "put_checkout":  # Its parcels stay booked if the rest is rejected.
         names.append(WARNING_HEADER)
     return _headers(*names)
 

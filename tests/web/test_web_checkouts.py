@@ -6,6 +6,7 @@ from inspect import signature
 from unittest.mock import DEFAULT, patch
 from urllib.parse import quote
 
+import anyio
 import pytest
 from asgi_caller import Caller
 from every_operation import last_seq
@@ -230,6 +231,29 @@ async def test_listing_and_report_warn_of_an_order_at_a_short_level(call, client
     report = await call("PUT", ORDER, placed(2, if_version=listing.json["version"]))
     for response in listing, report:
         assert "'checkout:web:7' may be missing" in response.headers["distinv-warning"]
+
+
+@pytest.mark.slow
+async def test_openapi_document_declares_the_warnings_of_checkouts(call):
+    paths = (await call("GET", "/openapi.json")).json["paths"]
+    listing = paths["/checkouts/{shop}"]["get"]["responses"]
+    put = paths["/checkouts/{shop}/{order}"]["put"]["responses"]
+    for response in listing["200"], put["200"], put["default"]:
+        assert "Distinv-Warning" in response["headers"]
+
+
+@pytest.mark.slow
+async def test_other_requests_are_served_between_the_parcels_of_one(call, client):
+    receipt = await client.receive({"MUG": 20})
+    await call("PUT", ORDER, placed(20))
+    parcels = [{"occurred_at": receipt.at.isoformat(), "lines": {"MUG": 1}}] * 20
+    shipped = 0
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(call, "PUT", ORDER, placed(20, parcels=parcels))
+        with anyio.fail_after(30):
+            while not shipped:
+                _, _, shipped = mugs(await call("GET", ORDER))
+    assert shipped < 20
 
 
 async def test_warnings_that_do_not_fit_the_headers_are_logged(call, caplog, monkeypatch):
