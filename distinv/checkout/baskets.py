@@ -110,6 +110,10 @@ def skus_of(lines: Iterable[Line]) -> set[str]:
     return {line.sku for line in lines}
 
 
+def of_items(lines: Basket, skus: set[str]) -> Basket:
+    return tuple(line for line in lines if line.sku in skus)
+
+
 def located(lines: Basket) -> Basket:
     """Return the lines that name a location."""
     return tuple(line for line in lines if line.location)

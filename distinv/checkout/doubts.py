@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
+from attrs import frozen
+
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.caller_warnings import warn_caller
@@ -14,7 +16,7 @@ from distinv.checkout.baskets import Basket, common, located, outstanding, skus_
 from distinv.checkout.context import Context
 from distinv.checkout.order_ledger import Sale
 from distinv.checkout.orders import Order
-from distinv.checkout.statements import Parcel, contents_of
+from distinv.checkout.statements import Parcel, Statement, contents_of
 from distinv.checkout.supply import LevelKey, key_of
 from distinv.config import SECOND
 from distinv.inventory.protocol.rules import GRACE_US
@@ -24,6 +26,22 @@ _NAMES_MAX = 10
 _SAME_PARCEL_US = 12 * 3600 * SECOND
 """A parcel's time may move this far, as from the printing of its label to its collection."""
 _SECOND_PARCEL = "If goods leave again, add them to the order's lines, and list both `parcels`."
+
+
+@frozen
+class _Gap:
+    """The period between a parcel's stated and booked time. It is empty if it runs backwards."""
+
+    level: LevelKey
+    start_us: int
+    end_us: int
+
+    @property
+    def length_us(self) -> int:
+        return max(0, self.end_us - self.start_us)
+
+    def includes(self, time_us: int) -> bool:
+        return self.length_us > 0 and self.start_us <= time_us <= self.end_us
 
 
 async def compare_with_books(context: Context, unbooked: Sequence[Parcel]) -> None:
@@ -66,47 +84,68 @@ def _check_extra_units(context: Context, new_skus: set[str]) -> None:
 
 
 def _check_unstated_units(context: Context) -> None:
-    """Warn if the shop seems not to know of units that are booked as shipped."""
-    order = context.order
-    statement = context.statement
-    unstated = skus_of(outstanding(order.shipped, statement.shipped))
-    returned = unstated & order.ledger.last_returns_us().keys()
-    awaits_nothing = statement.is_placed and not order.unshipped(statement.lines or ())
-    if not statement.rules.is_current:  # A late request lacks the later parcels.
-        skus = returned if awaits_nothing else set()
-    elif statement.parcels or awaits_nothing:
-        skus = unstated
-    else:  # A shop may leave its parcels to `ship`, and cancel an order that has come back.
-        skus = returned if statement.is_placed else set()
-    if skus:
+    if skus := _overlooked_skus(context.order, context.statement):
         context.warn(
             f"more of {_names(skus)} is booked as shipped than the shop states, and those units "
             f"are not reserved again. Undo a mistaken shipment. {_SECOND_PARCEL}"
         )
 
 
+def _overlooked_skus(order: Order, statement: Statement) -> set[str]:
+    """Return the items with booked shipments of which the shop seems not to know."""
+    unstated = skus_of(outstanding(order.shipped, statement.shipped))
+    returned = unstated & order.ledger.last_returns_us().keys()
+    is_placed_but_gone = statement.is_placed and not order.unshipped(statement.lines or ())
+    if not statement.rules.is_current:
+        # A late request lacks the later parcels, so only a second attempt is suspicious.
+        return returned if is_placed_but_gone else set()
+    if statement.parcels or is_placed_but_gone:
+        return unstated
+    # The shop leaves its parcels to `ship`. An open order may expect to send a return again.
+    return returned if statement.is_placed else set()
+
+
 async def _check_changed_times(context: Context, new_skus: set[str]) -> None:
     """Warn if a parcel counts as booked, but has another time in a way that matters."""
     stated_times = _times_by_sku(context.statement.parcels)
     returns_us = context.order.ledger.last_returns_us()
+    is_explained = _is_time_of_last_parcel(context, new_skus)
     sent_again = []
-    periods: list[tuple[LevelKey, range]] = []
+    gaps: list[_Gap] = []
     for sku, sales in _complete_sales(context.order).items():
         if sku in new_skus or sku not in stated_times:
             continue
-        before_first = range(min(stated_times[sku]), sales[0].time_us)
-        after_last = range(sales[-1].time_us, max(stated_times[sku]))
-        has_come_back = sku in returns_us and after_last.start <= returns_us[sku] <= after_last.stop
-        if after_last and (has_come_back or len(after_last) > _SAME_PARCEL_US):
+        first = sales[0]
+        last = sales[-1]
+        stated_earlier = _Gap(key_of(first.line), min(stated_times[sku]), first.time_us)
+        stated_later = _Gap(key_of(last.line), last.time_us, max(stated_times[sku]))
+        gaps.append(stated_earlier)
+        if sku in returns_us and stated_later.includes(returns_us[sku]):
             sent_again.append(sku)
-        periods.append((key_of(sales[0].line), before_first))
-        periods.append((key_of(sales[-1].line), after_last))
+        if not is_explained:
+            gaps.append(stated_later)
+            if stated_later.length_us > _SAME_PARCEL_US:
+                sent_again.append(sku)
     if sent_again:
         context.warn(
             f"the parcel with {_names(sent_again)} has a later time than the one that is booked, "
             f"but only a higher total books units. {_SECOND_PARCEL}"
         )
-    await _check_counts_within(context, periods)
+    await _check_counts_within(context, gaps)
+
+
+def _is_time_of_last_parcel(context: Context, new_skus: set[str]) -> bool:
+    """Return whether a total is dated by its last parcel, which says nothing of earlier ones."""
+    statement = context.statement
+    if statement.lists_parcels or not statement.parcels:
+        return False
+    (total,) = statement.parcels
+    if total.time_us is None:
+        return False
+    if new_skus:
+        return True
+    sales = context.order.ledger.standing_sales()
+    return any(sale.time_us >= total.time_us - GRACE_US for sale in sales)
 
 
 def _times_by_sku(parcels: Iterable[Parcel]) -> dict[str, list[int]]:
@@ -129,14 +168,15 @@ def _complete_sales(order: Order) -> dict[str, list[Sale]]:
     return by_sku
 
 
-async def _check_counts_within(context: Context, periods: list[tuple[LevelKey, range]]) -> None:
+async def _check_counts_within(context: Context, gaps: list[_Gap]) -> None:
     """Warn of a count between a parcel's stated and booked time, unless those are close."""
-    periods = [(key, period) for key, period in periods if len(period) > GRACE_US]
-    counts = await latest_counts(context.backend, [key for key, _ in periods]) or {}
+    gaps = [gap for gap in gaps if gap.length_us > GRACE_US]
+    counts = await latest_counts(context.backend, [gap.level for gap in gaps]) or {}
     skus = []
-    for key, period in periods:
-        if key in counts and period.start < counts[key].time_us <= period.stop:
-            skus.append(counts[key].sku)
+    for gap in gaps:
+        count = counts.get(gap.level)
+        if count is not None and gap.start_us < count.time_us <= gap.end_us:
+            skus.append(count.sku)
     if skus:
         context.warn(
             f"the parcel with {_names(skus)} is booked with another time, and a count lies "

@@ -89,24 +89,34 @@ class OrderChange:
         """Return the memo that invariant 6 requires, or None if no new one is needed."""
         order = self.order
         uncovered = self._uncovered()
-        carried = order.shipped + self.shipped
-        for reservation in uncovered:
-            carried += negated(reservation.fulfilled + self._fulfilled.get(reservation.id, ()))
         memo = replace(
             order.memo,
-            carried=tuple((line.sku, line.quantity, line.location) for line in summed(carried)),
+            carried=self._shipped_outside(uncovered),
             reversals_to=order.reversals_to,
             dispute=order.dispute,
         )
         if memo == Memo():
             return None  # The open reservations show everything, as they do for most orders.
-        outdated_holders = set(self._memo_holders())
-        if memo == order.memo:
-            outdated_holders -= set(order.memo_holders)
-        if not (outdated_holders or self._creations):
+        if not self._is_lacking_somewhere(memo):
             return None
         open_ids = tuple(sorted(reservation.id for reservation in uncovered))
         return replace(memo, number=memo.number + 1, last_id=order.last_id, open_ids=open_ids)
+
+    def _shipped_outside(
+        self, reservations: list[Reservation]
+    ) -> tuple[tuple[str, int, str | None], ...]:
+        """Return the shipped units that some reservations will not show, as rows of a memo."""
+        units = self.order.shipped + self.shipped
+        for reservation in reservations:
+            units += negated(reservation.fulfilled + self._fulfilled.get(reservation.id, ()))
+        return tuple((line.sku, line.quantity, line.location) for line in summed(units))
+
+    def _is_lacking_somewhere(self, memo: Memo) -> bool:
+        """Return whether a reservation that must hold this memo does not hold it yet."""
+        if self._creations:
+            return True
+        up_to_date = self.order.memo_holders if memo == self.order.memo else ()
+        return any(holder not in up_to_date for holder in self._memo_holders())
 
     def _uncovered(self) -> list[Reservation]:
         """Return the reservations whose shipped units the next memo leaves out."""

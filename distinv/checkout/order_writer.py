@@ -34,17 +34,20 @@ class OrderWriter:
         self.has_changed_stock = False
 
     async def send(self, change: OrderChange, *, needs_memo: bool = True) -> Receipt | None:
-        """Apply a change, or raise Overtaken. Return None if there was nothing to send."""
+        """Apply a change, or raise Overtaken. Return None if there was nothing to send.
+
+        Servers before protocol 7 have no memos, and that of a huge order may not fit. The change is
+        then sent without its memo, unless it leaves the order open and `needs_memo` is true.
+        """
         try:
             return await self._apply(change, change.next_memo())
         except (VersionMismatch, TooManyLines) as error:
             if change.happened and isinstance(error, VersionMismatch):
-                raise
-            # Servers before protocol 7 have no memos, and that of a huge order may not fit.
-            if needs_memo and not change.is_empty and not change.ends_order:
-                await self._try_to_merge()
-                raise
-            return await self._apply(change, memo=None)
+                raise  # The servers lack `happened`, so the caller must build another change.
+            if change.is_empty or change.ends_order or not needs_memo:
+                return await self._apply(change, memo=None)
+            await self._try_to_merge()
+            raise
 
     async def renew_versions(self) -> None:
         """Give the open reservations new versions, unless this writer's last command has."""

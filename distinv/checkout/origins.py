@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from distinv.api.history.counts import latest_counts
-from distinv.checkout.baskets import Basket, common, located, outstanding, skus_of, without
+from distinv.checkout.baskets import (
+    Basket,
+    common,
+    located,
+    of_items,
+    outstanding,
+    skus_of,
+    without,
+)
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Parcel, Statement
 from distinv.checkout.supply import LevelKey, Supply, free_units
@@ -13,25 +21,32 @@ from distinv.model import Line
 
 
 def as_ordered(order: Order, statement: Statement, parcel: Parcel) -> Parcel:
-    """Locate the lines that must not simply take the order's first reserved units."""
-    claimed = without(located(statement.shipped), order.shipped)
-    ordered = outstanding(statement.lines or (), order.shipped + claimed)
-    candidates = _fixed_units(order, ordered)
-    # Reserved units that an unbooked parcel claims by their location are in no other parcel.
-    unclaimed = without(order.committed_lines, claimed + candidates)
-    claimed_skus = skus_of(claimed)
-    candidates += tuple(line for line in unclaimed if line.sku in claimed_skus)
+    """Give a parcel's lines the locations that the rest of the statement implies.
 
+    A line that stays without a location will take the order's first reserved units.
+    """
     unplaced = tuple(line for line in parcel.lines if not line.location)
-    placed = common(candidates, unplaced)
+    placed = common(_implied_units(order, statement, skus_of(unplaced)), unplaced)
     return Parcel(located(parcel.lines) + placed + without(unplaced, placed), parcel.time_us)
+
+
+def _implied_units(order: Order, statement: Statement, skus: set[str]) -> Basket:
+    """Return the located units that a parcel of these items should take, best first."""
+    booked = of_items(order.shipped, skus)
+    in_parcels = of_items(statement.shipped, skus)
+    in_lines = of_items(statement.lines or (), skus)
+    # An unbooked parcel that names a location claims the units there, so no other parcel has them.
+    claimed = without(located(in_parcels), booked)
+    fixed = _fixed_units(order, outstanding(in_lines, booked + claimed))
+    contested = of_items(order.committed_lines, skus_of(claimed))
+    return fixed + without(contested, claimed + fixed)
 
 
 def _fixed_units(order: Order, ordered: Basket) -> Basket:
     """Return the units of the items whose lines all name a location, the reserved ones first."""
     flexible_skus = {line.sku for line in ordered if not line.location}
     fixed = tuple(line for line in ordered if line.sku not in flexible_skus)
-    reserved = common(order.open_lines, fixed)
+    reserved = common(of_items(order.open_lines, skus_of(fixed)), fixed)
     return reserved + without(fixed, reserved)
 
 

@@ -95,22 +95,28 @@ def check_locations_agree(context: Context) -> None:
 
 async def without_earlier(context: Context, parcels: list[Parcel]) -> list[Parcel]:
     """Count the parcels as shipped that the stock already reflects, and return the others."""
-    is_known = _is_known(context)
     earlier: list[Parcel] = []
     for parcel in parcels:
-        if is_known and not _precedes_reservations(parcel, context.order):
-            if not earlier:
-                await _check_record_is_whole(context, parcel)
-            break
-        if not await _is_in_stock(context, parcel):
-            if not is_known:
-                await _check_is_new(context, parcel)
-            await doubts.check_age_of_ledger(context, parcel)
+        if _is_within_record(context, parcel) or not await _is_in_stock(context, parcel):
             break
         earlier.append(parcel)
+    new = parcels[len(earlier) :]
+    if new:
+        await _check_oldest_new_parcel(context, new[0], is_first=not earlier)
     shipped = summed(context.order.shipped + contents_of(earlier))
     context.writer.order = evolve(context.order, shipped=shipped)
-    return parcels[len(earlier) :]
+    return new
+
+
+async def _check_oldest_new_parcel(context: Context, parcel: Parcel, *, is_first: bool) -> None:
+    """Reject or warn of a parcel that may have been booked before. Later ones are safer."""
+    if _is_within_record(context, parcel):
+        if is_first:
+            await _check_record_is_whole(context, parcel)
+        return
+    if not _is_known(context):
+        await _check_is_new(context, parcel)
+    await doubts.check_age_of_ledger(context, parcel)
 
 
 def check_is_past(context: Context, parcel: Parcel) -> None:
@@ -129,11 +135,12 @@ def _is_known(context: Context) -> bool:
     return bool(context.order.reservations)
 
 
-def _precedes_reservations(parcel: Parcel, order: Order) -> bool:
-    if parcel.time_us is None:
+def _is_within_record(context: Context, parcel: Parcel) -> bool:
+    """Return whether the order's reservations are old enough to show this parcel's booking."""
+    if not _is_known(context):
         return False
-    oldest = next(iter(order.reservations.values()))
-    return parcel.time_us < time_us_of(oldest.created_at)
+    oldest = next(iter(context.order.reservations.values()))
+    return parcel.time_us is None or parcel.time_us >= time_us_of(oldest.created_at)
 
 
 async def _is_in_stock(context: Context, parcel: Parcel) -> bool:

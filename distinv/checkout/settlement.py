@@ -42,7 +42,7 @@ from distinv.checkout.order_change import OrderChange
 from distinv.checkout.order_writer import OrderWriter, Overtaken
 from distinv.checkout.orders import Order, read_order
 from distinv.checkout.parcels import unbooked_parcels
-from distinv.checkout.statements import Statement
+from distinv.checkout.statements import Parcel, Statement
 from distinv.errors import Refused, ReservationClosed, StaleVersion
 
 
@@ -87,22 +87,30 @@ class Settlement:
 
     async def _ship(self) -> None:
         await self._read()
+        parcels = await self._new_parcels()
+        if not self._statement.rules.parcels_are_facts:
+            self._check_booked_units_are_stated()  # A report is checked after its parcels.
+        if not self.has_changed_stock:  # Otherwise, the recent change is this settlement's own.
+            self._is_in_grace = await self._corrects_recent_basket()
+        await shipping.book_parcels(self._context, parcels)
+        if all(reservation.state == "held" for reservation in self.order.open):
+            self._is_in_grace = False  # The order is no longer open, so no later run would list it.
+        self._has_shipped = True
+
+    async def _new_parcels(self) -> list[Parcel]:
+        """Return the parcels that are neither booked, undone, nor already in the stock."""
         context = self._context
-        booked = self.order
-        parcels = unbooked_parcels(booked, self._statement)
+        as_read = self.order
+        parcels = unbooked_parcels(as_read, self._statement)
         await doubts.compare_with_books(context, parcels)
         parcels = repeats.without_undone(context, parcels)  # Invariant 7.
         repeats.check_locations_agree(context)
-        parcels = await repeats.without_earlier(context, parcels)  # Invariant 8.
-        if self._statement.lines is None and self.order.shipped != booked.shipped:
-            # `ship` has named an earlier parcel, whose units must not stay reserved.
-            context.statement = evolve(self._statement, lines=booked.shipped + booked.open_lines)
-        elif not self._statement.rules.parcels_are_facts:
-            self._check_booked_units_are_stated()
-        if not self.has_changed_stock:
-            self._is_in_grace = await self._corrects_recent_basket()
-        await shipping.book_parcels(context, parcels)
-        self._has_shipped = True
+        new = await repeats.without_earlier(context, parcels)  # Invariant 8.
+        if self._statement.lines is None and new != parcels:
+            # The stock already reflects the parcel of `ship`, so no command fulfills its units.
+            # With the order's lines in the statement, `reserving` releases them.
+            context.statement = evolve(self._statement, lines=as_read.shipped + as_read.open_lines)
+        return new
 
     async def _ship_and_reserve(self) -> None:
         if not self._has_shipped:

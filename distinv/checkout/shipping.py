@@ -21,6 +21,7 @@ from distinv.checkout.baskets import (
     Basket,
     common,
     joined,
+    of_items,
     outstanding,
     shares_of,
     skus_of,
@@ -29,7 +30,8 @@ from distinv.checkout.baskets import (
 )
 from distinv.checkout.context import Context
 from distinv.checkout.order_change import OrderChange
-from distinv.checkout.statements import Parcel, contents_of, without_skus
+from distinv.checkout.statements import Parcel, Statement, contents_of, without_skus
+from distinv.checkout.supply import key_of
 from distinv.errors import (
     InsufficientStock,
     InvalidLocation,
@@ -141,7 +143,8 @@ async def _fulfill_as_fact(context: Context, parcel: Parcel) -> None:
         await context.writer.send(_fulfillment(context, parcel, happened=False))
         return
     assert receipt is not None
-    await doubts.check_booking(context, Parcel(change.shipped, parcel.time_us), receipt)
+    with suppress(Refused):  # The caller would take the parcel for refused, and book it again.
+        await doubts.check_booking(context, Parcel(change.shipped, parcel.time_us), receipt)
 
 
 async def _stay_open_without_memos(context: Context) -> None:
@@ -161,20 +164,26 @@ def _fulfillment(context: Context, parcel: Parcel, *, happened: bool) -> OrderCh
     for reservation, part in zip(order.open, parts, strict=True):
         change.fulfill(reservation, part, parcel.time_us)
     if context.statement.lines is not None:  # `ship` does not say which units are still wanted.
-        _release_replaced_units(change, context.statement.all_units)
+        _release_replaced_units(change, context.statement)
     return change
 
 
-def _release_replaced_units(change: OrderChange, all_units: Basket) -> None:
+def _release_replaced_units(change: OrderChange, statement: Statement) -> None:
     """Release the units in whose place goods have left from another location (invariant 11)."""
-    order = change.order
-    remaining = [change.lines_of(reservation) for reservation in order.open]
-    wanted = outstanding(all_units, order.shipped + change.shipped)
-    needed = shares_of(remaining, wanted)
-    spare = [without(lines, share) for lines, share in zip(remaining, needed, strict=True)]
-    origin_levels = {(line.sku, line.location) for line in change.shipped}
-    elsewhere = [line for line in joined(spare) if (line.sku, line.location) not in origin_levels]
-    replaced = common(tuple(elsewhere), unlocated(change.shipped))
-    for reservation, part in zip(order.open, shares_of(spare, replaced), strict=True):
+    spare = _spare_units(change, statement)
+    origin_levels = {key_of(line) for line in change.shipped}
+    elsewhere = tuple(line for line in joined(spare) if key_of(line) not in origin_levels)
+    replaced = common(elsewhere, unlocated(change.shipped))  # At most one for each shipped unit.
+    for reservation, part in zip(change.order.open, shares_of(spare, replaced), strict=True):
         if part:
             change.set_lines(reservation, without(change.lines_of(reservation), part))
+
+
+def _spare_units(change: OrderChange, statement: Statement) -> list[Basket]:
+    """For each open reservation, return the units of a parcel's items that are no longer wanted."""
+    skus = skus_of(change.shipped)
+    shipped = of_items(change.order.shipped, skus) + change.shipped
+    wanted = outstanding(statement.all_units_of(skus), shipped)
+    remaining = [of_items(change.lines_of(reservation), skus) for reservation in change.order.open]
+    needed = shares_of(remaining, wanted)
+    return [without(lines, share) for lines, share in zip(remaining, needed, strict=True)]

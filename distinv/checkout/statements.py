@@ -11,7 +11,7 @@ from attrs import evolve, field, frozen
 
 from distinv._util.pickles import load_older_pickles
 from distinv.api.arguments import flag, time_us_of
-from distinv.checkout.baskets import Basket, basket_of, joined, outstanding, summed
+from distinv.checkout.baskets import Basket, basket_of, joined, of_items, outstanding, summed
 from distinv.errors import InvalidRequest
 from distinv.model import Lines
 
@@ -100,6 +100,8 @@ class Statement:
     """Everything that has left, oldest first."""
     is_placed: bool = False
     may_wait: bool = False
+    lists_parcels: bool = False
+    """Whether each parcel has its own time. Otherwise, the time is only that of the last one."""
     read_at: int | None = None
     """For a report, a seq that was current before the shop was asked."""
     grace_from_us: int | None = None
@@ -115,6 +117,11 @@ class Statement:
     def all_units(self) -> Basket:
         """The units that have left, and those that are still to leave."""
         return self.shipped + outstanding(self.lines or (), self.shipped)
+
+    def all_units_of(self, skus: set[str]) -> Basket:
+        """Return a part of `all_units`, which is cheaper for one parcel of a long order."""
+        shipped = of_items(self.shipped, skus)
+        return shipped + outstanding(of_items(self.lines or (), skus), shipped)
 
     @property
     def needs_booked_times(self) -> bool:
@@ -134,8 +141,14 @@ def request_of(status: OrderStatus) -> Statement:
     total = Parcel.of(lines if status.state == "shipped" else status.shipped, status.occurred_at)
     if unlisted := outstanding(total.lines, contents_of(parcels)):
         parcels.append(Parcel(unlisted, total.time_us))
-    is_placed = status.state == "placed" and bool(lines)
-    return Statement(REQUEST, lines, tuple(parcels), is_placed, may_wait=status.preorder)
+    return Statement(
+        REQUEST,
+        lines,
+        tuple(parcels),
+        is_placed=status.state == "placed" and bool(lines),
+        may_wait=status.preorder,
+        lists_parcels=bool(status.parcels),
+    )
 
 
 def report_of(status: OrderStatus, read_at: int, grace_from_us: int | None) -> Statement:

@@ -20,6 +20,7 @@ from distinv import (
     Line,
     OrderStatus,
     OutcomeUnknown,
+    PermissionDenied,
     ReservationClosed,
     UnknownItem,
     UnknownLocation,
@@ -126,6 +127,18 @@ def test_grace_delays_the_basket_but_not_the_parcel(store, checkout):
     checkout.reserve(1, FIVE)
     checkout.reconcile(lambda number: OrderStatus("shipped", TWO))
     assert mugs(store) == (3, 3)
+
+
+def test_grace_does_not_drop_the_rest_of_an_order_that_its_parcel_ends(store, checkout):
+    checkout.reserve(1, ONE)
+    checkout.reconcile(lambda number: OrderStatus("placed", FIVE, shipped=ONE))
+    assert mugs(store) == (4, 4)
+
+
+def test_query_that_is_refused_after_a_booking_does_not_repeat_it(store, checkout, clock):
+    with patch("distinv.checkout.doubts.check_booking", side_effect=PermissionDenied):
+        answer(checkout, "shipped", ONE | LAMP, occurred_at=clock.later())
+    assert (net(store), net(store, sku="LAMP")) == (4, -1)
 
 
 def test_order_at_a_short_level_keeps_its_units_and_is_warned_of(store, checkout, caplog):
@@ -279,6 +292,20 @@ def test_retry_with_a_new_time_books_nothing(store, checkout, clock, caplog):
     assert "only a higher total" in caplog.text
 
 
+def test_total_with_the_time_of_its_last_parcel_is_not_warned_of(store, checkout, clock, caplog):
+    store.receive(LAMP)
+    checkout.reserve(1, ONE | LAMP)
+    checkout.ship(1, ONE, occurred_at=clock.later())
+    count(store, clock, 4)
+    clock.minutes += 24 * 60
+    last = clock.later()
+    for _ in range(2):
+        answer(checkout, "shipped", ONE | LAMP, occurred_at=last)
+    assert (net(store), net(store, sku="LAMP"), caplog.text) == (4, 0, "")
+    answer(checkout, "shipped", ONE | LAMP, parcels=[(last, ONE | LAMP)])
+    assert "only a higher total" in caplog.text
+
+
 def test_other_reserved_location_is_no_higher_total(store, chain):
     chain.reserve(1, at("main") + at("north"))
     chain.ship(1, ONE)
@@ -379,8 +406,9 @@ def test_work_grows_linearly_with_the_parcels(store, clock, sku):
     for size in 40, 160:
         checkout = Checkout(store, f"web-{size}", since=clock.later())
         parcels = [(clock.later(), {sku.format(number): 1}) for number in range(size)]
+        lines = Counter(sku.format(number) for number in range(size))
         store.receive({"MUG": size})
-        work.append(function_calls_of(answer, checkout, "cancelled", parcels=parcels))
+        work.append(function_calls_of(answer, checkout, "shipped", lines, parcels=parcels))
     assert work[1] < 5 * work[0]
 
 
