@@ -337,3 +337,12 @@ def test_only_uninitialized_servers_react_to_a_cluster_gone_event() -> None:
     commit = cluster[1].node.commit
     cluster[1].turn(events.ClusterGone(cluster[1].cluster_id))
     assert cluster[1].node.commit == commit
+
+
+@pytest.mark.parametrize("owns_log", [True, False])
+def test_mark_unused_has_no_effect_on_a_shared_log(owns_log: bool) -> None:
+    node = CoreCluster()[1].node
+    node.owns_log = owns_log
+    node.mark_used()
+    node.mark_unused()
+    assert node.has_client_data is not owns_log
