@@ -11,7 +11,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.caller_warnings import warn_caller
 from distinv.api.history.counts import latest_counts
-from distinv.api.history.reading import archived_to
+from distinv.api.history.reading import archived_to, is_archived
 from distinv.checkout.baskets import Basket, common, located, outstanding, skus_of, without
 from distinv.checkout.context import Context
 from distinv.checkout.order_ledger import Sale
@@ -54,6 +54,7 @@ async def compare_with_books(context: Context, unbooked: Sequence[Parcel]) -> No
         _check_extra_units(context, new_skus)
     _check_unstated_units(context)
     await _check_changed_times(context, new_skus)
+    await _check_archived_times(context, unbooked)
 
 
 def _check_excluded_locations(context: Context) -> None:
@@ -131,6 +132,24 @@ async def _check_changed_times(context: Context, new_skus: set[str]) -> None:
             f"the parcel with {_names(sent_again)} has a later time than the one that is booked, "
             f"but only a higher total books units. {_SECOND_PARCEL}"
         )
+    await _check_counts_within(context, gaps)
+
+
+async def _check_archived_times(context: Context, unbooked: Sequence[Parcel]) -> None:
+    """Warn if an archive hides which of two parcels is the new one, and a count lies between."""
+    order = context.order
+    if len(context.statement.parcels) < 2:
+        return
+    archived = without(order.shipped, tuple(sale.line for sale in order.ledger.standing_sales()))
+    stated_times = _times_by_sku(context.statement.parcels)
+    new_times = _times_by_sku(unbooked)
+    gaps = []
+    for line in archived:
+        if line.sku not in new_times:
+            continue
+        new_us = min(new_times[line.sku])
+        if await is_archived(context.backend, new_us):
+            gaps.append(_Gap(key_of(line), min(stated_times[line.sku]), new_us))
     await _check_counts_within(context, gaps)
 
 

@@ -352,6 +352,23 @@ def test_count_between_the_stated_and_the_booked_time_is_warned_of(store, checko
     assert "a count lies between" in caplog.text
 
 
+@pytest.mark.parametrize("is_second_archived", [False, True])
+def test_archive_that_hides_which_parcel_is_new_is_warned_of(
+    store, checkout, clock, caplog, is_second_archived
+):
+    checkout.reserve(1, TWO)
+    first = clock.later()
+    count(store, clock, 4)
+    second = clock.later()
+    clock.later()
+    answer(checkout, "placed", TWO, parcels=[(second if is_second_archived else first, ONE)])
+    archive(store, clock)
+    if not is_second_archived:
+        second = clock.later()
+    answer(checkout, "shipped", TWO, parcels=[(first, ONE), (second, ONE)])
+    assert ("a count lies between" in caplog.text) == is_second_archived
+
+
 def test_five_minute_rule_applies_to_ship_but_not_to_a_report(store, checkout, clock, caplog):
     checkout.reserve(2, ONE)
     count(store, clock, 4)
