@@ -38,6 +38,10 @@ class Bottleneck:
         self._late_bytes = 0
         """Number of bytes that were acknowledged after `_late_since`."""
 
+    def is_limiting(self, flight_bytes: int) -> bool:
+        """Return whether the link is near its limit, which can outlast the queue that set it."""
+        return 2 * flight_bytes > self.limit_bytes
+
     def on_ack(
         self, *, acked_bytes: int, flight_bytes: int, sample_us: int, shortest_us: int, now: int
     ) -> None:
@@ -49,7 +53,7 @@ class Bottleneck:
         is_trickle = acked_bytes < flight_bytes and acked_bytes <= _TRICKLE_BYTES
         if not is_late or not is_trickle:
             self._late_acks = 0
-            if 2 * flight_bytes > self.limit_bytes:
+            if self.is_limiting(flight_bytes):
                 self._grow(acked_bytes)
         elif self.limit_bytes < UNLIMITED:
             self._shrink(acked_bytes, delay_us)

@@ -45,7 +45,7 @@ from attrs import frozen
 
 from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
-from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, UNLIMITED, Bottleneck
+from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, Bottleneck
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
@@ -395,7 +395,7 @@ class LinkSender:
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:
         # Skip segments whose last retransmission may still be in flight.
         settled = now - max(self._timing.link_nak_us // 2, self._smoothed_us)
-        if self._bottleneck.limit_bytes < UNLIMITED:
+        if self._bottleneck.is_limiting(self._in_flight_bytes):
             settled -= 2 * QUEUE_US  # The delay swings around its average.
         for seq in range(max(first, self._base), min(first + count, self._next)):
             segment = self._in_flight[seq - self._base]

@@ -73,3 +73,19 @@ def test_link_does_not_flood_a_slow_line(outage_us: int) -> None:
     assert a.endpoint.is_delivering(b.id, up_at)
     assert not a.endpoint.is_delivering(b.id, network.now)
     assert not a.endpoint.is_delivering(99, 0)
+
+
+def test_leftover_limit_does_not_slow_the_repairs_on_a_fast_network() -> None:
+    def duration_us(limit_bytes: int) -> int:
+        network = Network(1, Faults(loss_percent=10, delay_us=(200, 201)))
+        a, b = pair(network)
+        a.send(b, b"first")
+        network.run(5 * SECOND)
+        a.endpoint._peers[b.id]._sender._bottleneck.limit_bytes = limit_bytes
+        began = network.now
+        for count in range(2, 40):
+            a.send(b, bytes(15_000))
+            assert network.run(5 * SECOND, lambda count=count: len(b.bodies) == count)
+        return network.now - began
+
+    assert duration_us(500_000) == duration_us(UNLIMITED)
