@@ -713,7 +713,7 @@ class InventoryClient(AsyncInventory):
         confirmed = checked_flag("confirmed", confirmed, InvalidRequest)
         driver = self._backend.require_driver()
         deadline = self._backend.deadline(timeout)
-        node = 0 if server is None else await self._node_of(server, timeout)
+        node = 0 if server is None else await self._node_of(server, what, timeout)
         ended = await driver.call(
             lambda now: driver.session.admin_request(
                 what, node, now, deadline, confirmed=confirmed, name=name
@@ -721,8 +721,12 @@ class InventoryClient(AsyncInventory):
         )
         return ended.value or b""
 
-    async def _node_of(self, server: str | int, timeout: Timeout) -> int:
-        known = server_names(await self.cluster(timeout=timeout))
+    async def _node_of(self, server: str | int, what: str, timeout: Timeout) -> int:
+        status = await self.cluster(timeout=timeout)
+        if what in ("remove", "leave"):
+            known = server_names(status)
+        else:  # A lost copy can only be removed, and its successor may have the same name.
+            known = {each.node: each.name for each in status.servers}
         named = [node for node, name in known.items() if server in (name, node)]
         if len(named) == 1:
             return named[0]

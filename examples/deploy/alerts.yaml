@@ -92,7 +92,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is lagging behind the leader. Check its disk and CPU."
       - alert: DistinvCopyBehind
-        expr: min by (job, copy, id) (distinv_copy_age_seconds) > 60
+        # The median ignores a server that hangs, or whose clock is wrong.
+        expr: quantile by (job, copy, id) (0.5, distinv_copy_age_seconds) > 60
         for: 4m
         labels: {severity: warning}
         annotations:

@@ -30,6 +30,8 @@ CASES = {
     "a namesake serves": ({"distinv_namesake": 1}, ["Namesake"]),
     "a copy has stopped": ({"distinv_copy_age_seconds": "0+60"}, ["CopyBehind"]),
     "a copy keeps up": ({"distinv_copy_age_seconds": 6}, []),
+    "one server misses a copy's age": ({"distinv_copy_age_seconds": [0, 900, 900]}, ["CopyBehind"]),
+    "one server overstates a copy's age": ({"distinv_copy_age_seconds": [1, 6, 900]}, []),
     "a commit is slow": ({"distinv_commit_stall_seconds": 2}, []),
     "no leader": ({"distinv_has_leader": 0, "distinv_commit_stall_seconds": 60}, ["NoLeader"]),
     "large disk is nearly full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),
@@ -51,10 +53,11 @@ def test_each_fault_fires_exactly_its_alerts(tmp_path: Path) -> None:
             "name": name,
             "input_series": [
                 {
-                    "series": f'{metric}{{job="distinv",instance="a"}}',
+                    "series": f'{metric}{{job="distinv",instance="{number}"}}',
                     "values": f"{value}x{MINUTES}",
                 }
-                for metric, value in (HEALTHY | changes).items()
+                for metric, values in (HEALTHY | changes).items()
+                for number, value in enumerate(values if isinstance(values, list) else [values])
             ],
             "promql_expr_test": [
                 {

@@ -18,6 +18,7 @@ from distinv.cli.doctor.diagnosis import diagnose
 from distinv.core.follower import Follower
 from distinv.runtime.copies_file import COPIES_FILE, read_copies
 from distinv.runtime.maintenance.recovery import recover
+from distinv.server.peers.copies import Copies
 from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing.cluster import CutNetwork, quick
 
@@ -234,3 +235,37 @@ async def test_removal_of_a_copy_waits_until_a_majority_has_saved_it(cluster, tm
         await eventually(lambda: watch.remove(copy.node, stops=False))
         for name in ("node-0", "node-1"):
             assert not read_copies(tmp_path / name).records[0].is_watched
+
+
+@pytest.mark.slow
+async def test_lost_copy_is_removed_although_most_voters_are_older(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr(Copies, "_is_older", lambda self, peer: peer != self._node.self_id)
+    async with office(cluster) as servers, cluster.client() as client:
+        assert await copies(cluster)
+        await client.remove_server("branch")
+        (record,) = read_copies(tmp_path / leader_of(servers).server_name).records
+        assert not record.is_watched
+
+
+@pytest.mark.slow
+async def test_lost_copy_does_not_keep_its_namesake_from_leading(cluster):
+    successor = branch(cluster, 8)
+    async with office(cluster, range(4)), running(successor), cluster.client() as client:
+        assert len(await copies(cluster)) == 2
+        await client.promote_server("branch")
+        await client.transfer_leadership("branch")
+
+
+@pytest.mark.slow
+async def test_long_lost_copy_holds_up_no_upgrade(cluster, monkeypatch):
+    monkeypatch.setattr("support.file_cluster.DEADLINE_S", 120)
+    async with office(cluster) as servers, cluster.client() as client:
+        async with running(branch(cluster)):
+            await anyio.sleep(SETTLE_S)
+        await anyio.sleep(quick().timing.link_idle_us / 1e6)
+        await client.transfer_leadership()
+        await client.put_item("MUG")
+        await anyio.sleep(quick().timing.quorum_us / 1e6)
+        leader = leader_of(servers)
+        assert reply_of(leader).copies
+        assert not leader._engine.node.holdouts()

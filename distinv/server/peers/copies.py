@@ -288,6 +288,8 @@ class Copies:
             return True
         reports = self._saved_by | {node.self_id: self._saved}
         saved = [voter for voter, report in reports.items() if removal in report.records]
+        if node.self_id not in saved:
+            return False  # Older voters may be a majority, but they save nothing.
         older = filter(self._is_older, node.voters)
         return is_quorum([node.voters], {*saved, *older})
 
