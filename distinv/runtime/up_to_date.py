@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from distinv.server.engine import Engine
 
 UP_TO_DATE_FILE = "up-to-date"
+_NEVER_S = 946_684_800
+"""The year 2000. `tar` warns about the time 0, and a ZIP file cannot store it."""
 
 
 class UpToDateFile:
@@ -47,10 +49,10 @@ class UpToDateFile:
         return engine.node.applied >= due
 
     def _create(self) -> None:
-        """Create a missing file with the time 0, which means "never"."""
+        """Create a missing file with the time that means "never"."""
         with suppress(OSError):
             self._path.touch(exist_ok=False)
-            os.utime(self._path, (0, 0))
+            os.utime(self._path, (_NEVER_S, _NEVER_S))
             give(self._path, like=self._path.parent)
 
     def _renew(self) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import time
 from itertools import count
+from types import SimpleNamespace
 
 import anyio.to_thread
 import pytest
@@ -14,8 +16,9 @@ from support.polling import eventually
 from distinv import InventoryStore
 from distinv.cli.main import main
 from distinv.errors import UnknownItem
+from distinv.runtime.maintenance import doubts
 from distinv.runtime.maintenance.restore import restore
-from distinv.runtime.up_to_date import UP_TO_DATE_FILE, up_to_date_at_us
+from distinv.runtime.up_to_date import UP_TO_DATE_FILE, UpToDateFile, up_to_date_at_us
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.anyio
@@ -130,3 +133,28 @@ async def test_backup_beside_a_namesake_fails_unless_the_source_is_named(
         ):
             result, _ = await back_up(*source)
             assert set(result) == FIELDS
+
+
+@pytest.mark.slow
+async def test_backup_waits_for_a_server_that_has_just_started(back_up, tmp_path, monkeypatch):
+    with InventoryStore(tmp_path / "db") as store:
+        store.put_item("MUG")
+    restore(tmp_path / "db", tmp_path / "node", cluster_name="shop")
+    file = tmp_path / "node" / UP_TO_DATE_FILE
+    file.touch()
+    tomorrow_ns = time.time_ns() + 86_400 * 10**9
+
+    def renew(_seconds):
+        os.utime(file, ns=(tomorrow_ns, tomorrow_ns))
+
+    monkeypatch.setattr(doubts, "has_writer", lambda _: True)
+    monkeypatch.setattr(doubts, "time", SimpleNamespace(time_ns=lambda: tomorrow_ns, sleep=renew))
+    _, errors = await back_up("--data", tmp_path / "node")
+    assert errors == ""
+
+
+def test_directory_of_a_server_that_was_never_up_to_date_fits_in_a_zip_file(tmp_path):
+    data_dir = tmp_path / "node"
+    data_dir.mkdir()
+    UpToDateFile(data_dir)._create()
+    assert shutil.make_archive(str(data_dir), "zip", data_dir)

@@ -15,6 +15,8 @@ import yaml
 
 from distinv import InventoryStore
 from distinv.cli.main import make_parser
+from distinv.runtime.maintenance.restore import restore
+from distinv.runtime.up_to_date import UpToDateFile
 
 FOLDER = Path(__file__).parents[2] / "examples" / "deploy" / "backup"
 
@@ -47,6 +49,19 @@ def test_nightly_backup_deletes_an_old_file_only_after_a_good_backup(tmp_path):
     *kept, newest = sorted(tmp_path.glob("*.backup"))
     assert kept == old[1:]
     assert newest.stat().st_size
+
+
+def test_nightly_backup_of_a_server_that_stopped_long_ago_fails(tmp_path, monkeypatch):
+    with monkeypatch.context() as long_ago:
+        long_ago.setattr("time.time_ns", lambda: 1_700_000_000 * 10**9)
+        with InventoryStore(tmp_path / "db") as store:
+            store.put_item("MUG")
+        restore(tmp_path / "db", tmp_path / "node", cluster_name="shop")
+    UpToDateFile(tmp_path / "node")._create()
+    ran = run("sh", FOLDER / "nightly-backup", tmp_path, "--data", tmp_path / "node")
+    assert "this server is stopped" in ran.stderr
+    assert ran.returncode == 1
+    assert not list(tmp_path.glob("*.backup"))
 
 
 def test_backup_jobs_pass_valid_options():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -77,7 +78,9 @@ async def test_every_server_records_that_it_is_up_to_date(kind: str, tmp_path: P
     log = MemoryLogService().open if kind == "shared log" else None
     async with selling(tmp_path, 3, log=log) as (servers, _):
         directories = [tmp_path / server.server_name for server in servers]
-        await eventually(lambda: all(map(up_to_date_at_us, directories)))
+        hour_ago_us = (time.time() - 3600) * 1e6
+        for each in directories:
+            await eventually(lambda each=each: (up_to_date_at_us(each) or 0) > hour_ago_us)
 
 
 async def test_backup_omits_uncommitted_command(

@@ -162,6 +162,7 @@ def _add(
 
 def _back_up(options: argparse.Namespace) -> int:
     from distinv.runtime.maintenance.backup import back_up, back_up_store
+    from distinv.runtime.maintenance.doubts import wait_until_up_to_date
     from distinv.runtime.maintenance.download import download_backup
 
     if options.data is not None and options.store is not None:
@@ -178,6 +179,7 @@ def _back_up(options: argparse.Namespace) -> int:
         return _report(options, found, "backed up")
     if options.store is not None:
         return _run(options, lambda: back_up_store(options.store, options.file), "backed up")
+    wait_until_up_to_date(options.data)
     return _run(options, lambda: back_up(options.data, options.file), "backed up")
 
 

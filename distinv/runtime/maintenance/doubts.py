@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from attrs import evolve, frozen
@@ -19,6 +20,8 @@ _RUNNING_AGE_US = 3 * SECOND
 """This allows for an election between two renewals of the `up-to-date` file."""
 _STOPPED_AGE_US = 600 * SECOND
 """This allows for a job that stops the servers for their backup."""
+_POLL_S = 0.1
+_POLLS = 30
 
 _EMPTY = (
     "the inventory is empty: it has no items. If it should have some, its data has been lost or "
@@ -53,6 +56,13 @@ class Freshness:
     def of(cls, data_dir: Path) -> Freshness:
         return cls(time.time_ns() // 1_000, up_to_date_at_us(data_dir), has_writer(data_dir))
 
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the server is running, but has not been up to date lately."""
+        if self.up_to_date_at_us is None:
+            return False
+        return self.is_running and self.now_us - self.up_to_date_at_us > _RUNNING_AGE_US
+
     def warn_if_old(self, info: BackupInfo) -> BackupInfo:
         if self.up_to_date_at_us is None:
             return info
@@ -74,3 +84,12 @@ class Freshness:
                 info, note=f"this server is stopped. If its cluster kept running, {consequence}"
             )
         return info
+
+
+def wait_until_up_to_date(data_dir: Path) -> None:
+    """Give a running server a few seconds to finish its start, an election or a large command."""
+    with suppress(OSError):  # The backup reports this.
+        for _ in range(_POLLS):
+            if not Freshness.of(data_dir).is_overdue:
+                return
+            time.sleep(_POLL_S)
