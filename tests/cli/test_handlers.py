@@ -38,7 +38,7 @@ class Called(Exception):
 class Client(nullcontext):
     """A client that checks a call against the real signature, and raises `Called`."""
 
-    _backend = argparse.Namespace(driver=None)
+    _backend = argparse.Namespace(driver=None, listed=None)
 
     async def __aenter__(self):
         return self

@@ -105,7 +105,7 @@ OF_TESTS = {"simulate", "torture", "demo"}
 
 def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> None:
     commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
-    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top"}
+    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls"}
     assert known == set(commands)
 
 
@@ -124,6 +124,15 @@ def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: s
     for step in (("record", str(opened), f"{name}=7"), ("show", str(opened)), ("list",)):
         check(shop("count", *step), name)
     shop("count", "discard", str(opened))
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_shortfalls_sanitize_untrusted_names(name: str, shop: CommandLine, output: str) -> None:
+    sku = f"short {name}"
+    shop("items", "put", sku)
+    check(shop("ship", f"{sku}=1", "--happened"), name)
+    check(shop("shortfalls", "--prefix", sku), name)
+    assert shop("receive", f"{sku}=1").status == 0
 
 
 def test_notices_and_barcodes_sanitize_untrusted_names(shop: CommandLine) -> None:

@@ -23,6 +23,7 @@ class Client:
 
     claims = None
     cluster_name = "shop"
+    timeout_us = 0
 
     def __init__(self, log):
         self._backend = self
