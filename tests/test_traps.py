@@ -238,6 +238,11 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "snapshot and applied index not atomic": (
         "inventory/test_store_file.py::test_unflushed_entries_are_reapplied_after_a_crash",
     ),
+    "a replica stops unnoticed, because the cluster forgets it": (
+        "runtime/test_copies.py::test_lost_copy_delays_no_compaction_and_outlasts_a_snapshot",
+        "bug copy-forgotten",
+        "bug copy-removed-early",
+    ),
     "a promise too large for a datagram": (
         "core/test_pitfalls_voters.py::test_largest_promise_fits_in_one_datagram",
     ),

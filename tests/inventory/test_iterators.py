@@ -48,6 +48,8 @@ def test_every_paged_query_has_an_iterator_on_every_client() -> None:
 def test_iterator_lists_all_pages_and_resumes_after_errors(
     store: InventoryStore, query: str
 ) -> None:
+    if query == "shortfalls":
+        store.ship(dict.fromkeys(SKUS, 200), happened=True)
     arguments = [1] if query == "list_uncounted" else []
     expected, found, calls = list(getattr(store, query)(*arguments)), [], []
     run = backend_of(store).query

@@ -38,6 +38,8 @@ class GrowingLoader(SourceFileLoader):
                 node.body += ast.parse("new_field: int = 7").body
             if getattr(node, "name", "") == "without_empty_memo":  # The memo is no longer last.
                 node.body = ast.parse("return value").body
+            if getattr(node, "name", "") == "without_zero_shortfalls":
+                node.body = ast.parse("return levels").body
         return compile(tree, self.path, "exec")
 
 
@@ -58,13 +60,13 @@ def record_new_kinds() -> None:
         if getattr(subject, "reference", "") == "waiting":
             subject = transaction.subjects[-1] = replace(subject, state=NEW)
         kind = kind if kind in kept else kind + NEW
-        lines = [(*(*line, 0, 0)[:9], 7) for line in lines]  # The store omits trailing zeros.
+        lines = [(*(*line, 0, 0, 0)[:10], 7) for line in lines]  # The store omits trailing zeros.
         transaction.effects.append(
-            (kind, about, lines, item, location, subject or history.NewSubject(), (), None, 7)
+            (kind, about, lines, item, location, subject or history.NewSubject(), (), None, False, 7)
         )
 
     def annotate(transaction, recounts, is_return=None) -> None:
-        transaction.effects[-1] = (*transaction.effects[-1][:6], recounts, is_return, 7)
+        transaction.effects[-1] = (*transaction.effects[-1][:6], recounts, is_return, False, 7)
 
     Transaction.record, Transaction.annotate = record_as_new, annotate
 
