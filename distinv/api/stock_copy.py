@@ -31,6 +31,7 @@ from distinv.inventory.protocol.sellable import sellable_units
 from distinv.model import Change, Item, Level, Location
 
 RECENT_ROWS = 30
+_RECENT_ROWS_PER_LOCATION = 10
 _SEARCHES_KEPT = 16
 
 Selection: TypeAlias = Literal["all", "low", "sold-out", "reorder"]
@@ -89,6 +90,8 @@ class StockCopy:
         self._buffer = bytearray()
         """Space for encoding a level. A copy of it has no spare capacity."""
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
+        self._recent_at: dict[str, deque[HistoryRow]] = {}
+        """The latest rows of each location, which a busier one cannot displace."""
         self._barcodes: dict[str, list[str]] = {}
         self._short: dict[Selection, set[str]] = {"low": set(), "sold-out": set(), "reorder": set()}
         self._changed: dict[str, None] = {}
@@ -129,6 +132,7 @@ class StockCopy:
                 for location in _order_locations(effect):
                     self._orders_changed[location] = row.seq, row.number
                 for line in effect.lines:
+                    self._note_recent(line.location, row)
                     self._put_level(line, row.seq)
                     self._changed[line.sku] = None
                     if (skus := self._stocked.get(line.location)) is not None:
@@ -146,6 +150,13 @@ class StockCopy:
         self.position, self.seq = history.end, history.end[0]
         self.is_updating = False
 
+    def _note_recent(self, location: str, row: HistoryRow) -> None:
+        rows = self._recent_at.get(location)
+        if rows is None:
+            self._recent_at[location] = deque([row], _RECENT_ROWS_PER_LOCATION)
+        elif rows[-1] is not row:
+            rows.append(row)
+
     def _apply_to_catalog(self, effect: Effect, seq: int) -> None:
         item, location, subject = effect.item, effect.location, effect.subject
         if item is not None and effect.kind == Kind.DELETE_ITEM:
@@ -159,6 +170,7 @@ class StockCopy:
             self.locations.pop(location.name, None)
             self._stocked.pop(location.name, None)
             self._run_out.pop(location.name, None)
+            self._recent_at.pop(location.name, None)
             for levels in self._levels.values():
                 levels.pop(location.name, None)
         elif location is not None:
@@ -260,6 +272,12 @@ class StockCopy:
             return "sold-out"
         return "low" if available <= self.reorder_points.get(sku, 0) else None
 
+    def has_oversold_goods(self, location: str) -> bool:
+        """Return whether a location, or any, has a shortfall or a till's claim."""
+        if any(location in ("", place) for _sku, place in self.short_levels):
+            return True
+        return bool(self.till_claims.oldest_first(location=location))
+
     def is_sellable(self, location: str) -> bool:
         return location in self.locations and self.locations[location].sellable
 
@@ -270,7 +288,7 @@ class StockCopy:
         return self.level(sku, location).available <= 0
 
     def orders_position(self, location: str) -> tuple[int, int]:
-        """Return a position since which the orders of a location, or of all, look the same."""
+        """Return a position since which the orders and ledger of a location are the same."""
         if not location:
             return self.position
         everywhere = self._orders_changed.get("", self.position)
@@ -361,9 +379,10 @@ class StockCopy:
             self._amounts[sku] = self.available(sku) / divisor
         return self._amounts[sku]
 
-    def recent(self) -> Iterator[Change]:
-        """Yield the most recent changes, newest first."""
-        for row in reversed(self._recent):
+    def recent(self, location: str = "") -> Iterator[Change]:
+        """Yield the changes of the latest commands at a location, or at all, newest first."""
+        rows = self._recent_at.get(location, deque()) if location else self._recent
+        for row in reversed(rows):
             yield from reversed([change for change, _ in changes_of(self.cluster, row)])
 
     def _search(self, text: str) -> list[str]:

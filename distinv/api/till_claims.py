@@ -62,10 +62,14 @@ class OpenClaims:
             if not self._by_sku[sku]:
                 del self._by_sku[sku]
 
-    def oldest_first(self, sku: str = "") -> list[Reservation]:
-        """Return the claims for an item, or for all items."""
+    def oldest_first(self, sku: str = "", location: str = "") -> list[Reservation]:
+        """Return the claims for an item at a location. "" stands for all."""
         claims = self._by_sku.get(sku, {}) if sku else self._by_id
-        return [claims[claim_id] for claim_id in sorted(claims)]
+        return [
+            claims[claim_id]
+            for claim_id in sorted(claims)
+            if any(location in ("", line.location) for line in claims[claim_id].lines)
+        ]
 
     def units(self, sku: str, location: str = "") -> Claimed:
         """Return the claimed units of an item at a location, or at all locations."""

@@ -21,7 +21,7 @@ from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app, page
-from distinv.web.page.items import curve_of
+from distinv.web.page.chart import curve_of
 from distinv.web.page.language import LANGUAGES, FormError
 from distinv.web.page.visit import macros
 from distinv.wire.keyring import make_credential
@@ -186,7 +186,7 @@ async def test_late_movement_is_shown_as_already_counted(shop):
     html = await shop.text(MUG)
     moves = [(row[1], *row[4:]) for row in cells(html, "history")[1:3]]
     assert moves == [("Shipped", "−2", "3"), ("Already counted", "+2", "5")]
-    assert "between 0 and 5" in html
+    assert "between −2 and 3" in html  # The sale also precedes the first delivery.
     assert "Shipped · Already counted" in await shop.text("/")
 
 

@@ -65,8 +65,8 @@ def correct_an_item(clerk):
     clerk.enter("q", "creme")
     clerk.click("Search")
     clerk.page.click("#articles tbody a")
-    clerk.page.fill("#adjust [name=quantity]", "10")
-    clerk.book("Correct")
+    clerk.page.fill("#count [name=quantity]", "0")
+    clerk.book("Book the count")
     clerk.look("02-item")
     assert clerk.page.locator("#receive").bounding_box()["y"] < SCREEN["height"] * 0.75
     clerk.click("Stock")
@@ -104,6 +104,7 @@ def count_and_enter_an_earlier_delivery(clerk, arrival):
     clerk.book("Book the differences")
     clerk.click("Scan")
     clerk.click("Delivery")
+    clerk.page.click(".when summary")
     clerk.page.fill("[name=arrived_at]", f"{arrival.astimezone(ZoneInfo(ZONE)):%Y-%m-%dT%H:%M}")
     clerk.scan("TEE-S", "TEE-S", "BOWL")
     expect(clerk.page.locator("#draft-lines li")).to_have_count(2)
@@ -129,7 +130,7 @@ def test_day_in_one_branch_books_nothing_elsewhere(browser, shop):
     errors = []
     context.on("weberror", lambda error: errors.append(error.error))
     clerk = Clerk(context.new_page(), shop.url)
-    clerk.open("/ui/scan")  # The tab now has an empty list for `main`.
+    clerk.open("/ui/scan")  # The tab now has an empty list without a location.
     clerk.click("All locations")
     assert clerk.read("#locations a") == ["All locations", "main", *STORES]
     clerk.click(BRANCH)

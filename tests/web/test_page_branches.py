@@ -10,6 +10,7 @@ import anyio
 import pytest
 import test_page
 import test_page_uploads
+from support.page_forms import forms_in
 from test_page import COUNT, KEY, MUG
 from test_page_lists import download, keys
 from test_page_uploads import Browser, multipart
@@ -74,7 +75,7 @@ async def test_only_a_new_tab_starts_at_the_remembered_location(shop):
     cookie = (await shop.get("/?location=york")).headers["set-cookie"].partition(";")[0]
     assert selected(await shop.text(MUG, cookie=cookie)) == {"york"}
     assert selected(await shop.text("/", cookie=cookie, sec_fetch_site="same-origin")) == set()
-    assert selected(await shop.text(MUG, cookie="distinv-location=gone")) == {"main"}
+    assert selected(await shop.text(MUG, cookie="distinv-location=gone")) == set()
     assert "Max-Age=0" in (await shop.get("/?location=", cookie=cookie)).headers["set-cookie"]
     assert "set-cookie" not in (await shop.get("/?location=leeds", if_none_match='"a"')).headers
 
@@ -238,17 +239,17 @@ async def test_undone_upload_does_not_decide_the_location(shop):
     assert "earlier booking was at" not in await upload(browser, "york", text)
 
 
-@pytest.mark.parametrize(("chosen", "kind"), [("york", "move"), ("", "move"), ("", "delivery")])
-async def test_source_or_default_does_not_change_the_choice(shop, chosen, kind):
+@pytest.mark.parametrize("chosen", ["york", ""])
+async def test_source_of_a_move_does_not_change_the_choice(shop, chosen):
     browser = Browser(shop.app)
     await browser.open(f"/ui/scan?location={chosen}")
     address = re.search('id="draft" method="post" action="(.*?)"', browser.html)[1]
-    form = f"kind={kind}&location=main&destination=york&code=MUG&key=k"
-    for action, shown in ("book", "main"), ("kind+sale", chosen or "main"):
+    form = "kind=move&location=main&destination=york&code=MUG&key=k"
+    for action, shown in ("book", "main"), ("kind+sale", chosen):
         await browser.open(address, "POST", body=f"{form}&do={action}".encode())
         assert f'data-location="{chosen}"' in browser.html
         assert browser.cookies.get("distinv-location", "") == chosen
-        assert shown in selected(browser.html)
+        assert forms_in(browser.html)[-1].fields["location"] == shown
 
 
 async def test_orders_of_a_branch_are_read_again_only_after_its_changes(shop):

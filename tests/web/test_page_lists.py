@@ -93,7 +93,7 @@ async def test_location_filter_follows_the_stock(shop):
     await shop.client.transfer({"MUG": 2}, "main", "back")
     await shop.client.receive({"FLOUR": 10}, location="back")
     html = await shop.text("/?location=back")
-    assert cells(html, "articles")[2] == ["Blue mug MUG", "2", "0", "0"]
+    assert cells(html, "articles")[2] == ["Blue mug MUG", "2", "0", "2", "0"]
     assert "main → back" in html
     assert keys(await shop.text("/?location=back&q=o")) == ["FLOUR"]
     assert keys(await shop.text("/?location=back&show=sold-out")) == ["FLOUR"]

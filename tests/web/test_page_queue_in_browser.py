@@ -37,7 +37,7 @@ def lines(shop):
 
 
 def test_kind_location_and_lines_change_on_the_screen_during_an_outage(shop):
-    phone = shop.phone("/ui/scan?kind=sale")
+    phone = shop.phone("/ui/scan?location=main&kind=sale")
     phone.scan("CUP", "MUG")
     phone.settle()
     phone.is_connected = False
@@ -163,7 +163,7 @@ def test_duplicated_tab_counts_once_and_cannot_apply_before_its_scans(shop):
 
 
 def test_refused_sale_keeps_its_time_when_it_is_edited(shop):
-    phone = shop.phone("/ui/scan?kind=sale")
+    phone = shop.phone("/ui/scan?location=main&kind=sale")
     phone.is_connected = False
     phone.scan("MUG", "TYPO")
     phone.press("Book the sale")
@@ -191,7 +191,7 @@ def test_bookings_that_release_0_4_stored_are_sent(shop):
     booking = {"fields": fields, "steps": steps, "status": "waiting"}
     stored = json.dumps({"fields": fields, "steps": [], "bookings": [booking]})
     phone.page.evaluate("text => sessionStorage.setItem('draft /ui/scan ', text)", stored)
-    phone.open("/ui/scan")
+    phone.open("/ui/scan?location=main")
     phone.settle()
     assert shop.client.resolve("old").levels[0].on_hand == 9
 
@@ -214,7 +214,7 @@ def test_queue_that_release_0_5_stored_is_sent(shop):
         "status": "waiting",
     }
     phone.page.evaluate("text => sessionStorage.setItem('queue /', text)", json.dumps([booking]))
-    phone.open("/ui/scan")
+    phone.open("/ui/scan?location=main")
     phone.settle()
     assert shop.client.resolve("old").levels[0].on_hand == 9
 
@@ -261,7 +261,7 @@ def test_time_field_is_not_cut_off_at_360_pixels(shop):
 def test_sales_and_scans_need_no_storage(shop, failing):
     phone = shop.phone("/")
     phone.page.evaluate("names => localStorage.failingMethods = JSON.stringify(names)", failing)
-    phone.open("/ui/scan?kind=sale")
+    phone.open("/ui/scan?location=main&kind=sale")
     phone.scan("MUG")
     expect(phone.page.locator("#draft-lines li")).to_have_count(1)
     phone.press("Book the sale")

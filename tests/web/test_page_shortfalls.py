@@ -15,7 +15,7 @@ from distinv import InventoryStore, LiveStock, calls
 from distinv.api.stock_copy import StockCopy
 from distinv.testing import jumping_clock
 from distinv.web import make_app
-from distinv.web.page.items import curve_of
+from distinv.web.page.chart import curve_of
 from distinv.web.page.movements import moved_since
 
 pytestmark = pytest.mark.anyio

@@ -41,6 +41,7 @@ _UNDO_KEY = "undo-import/"
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
 _UNKEYED_NOTE = re.compile(r"import (?P<import_id>[0-9a-f]{16})")
 _NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
+_GENERATED_ID = re.compile(r"(?:^|; )import [0-9a-f]{16}\Z")
 _DAY = re.compile(r"(?:^| )\(dated (?P<day>[^()]+)\)\Z")
 _AMENDED = "order changed"
 _CANCELLED = "order cancelled"
@@ -79,6 +80,16 @@ def note_of_import(import_id: str) -> str:
 def note_of_unkeyed_row(text: str) -> str:
     """Return a row's note for a batch without a key, quoted if it would name another import."""
     return f'"{text}"' if _UNKEYED_NOTE.fullmatch(text) else text
+
+
+def without_generated_id(note: str) -> str:
+    """Return a note for display. An id that the user chose means something, and so stays."""
+    return _GENERATED_ID.sub("", note)
+
+
+def is_generated_undo_reference(reference: str) -> bool:
+    """Return whether a reference looks like an undo's, with an id that no user chose."""
+    return re.fullmatch(UNDO_REFERENCE + "[0-9a-f]{16}", reference) is not None
 
 
 def looks_marked(note: str) -> bool:

@@ -1,8 +1,10 @@
-"""The location at which a visitor works.
+"""The workplace, at which a visitor books, and the location that a view shows.
 
-The choice is the query parameter `location`, which `Visit.url` adds to every link and form. Two
-tabs can therefore work at different locations. A cookie only supplies the choice for an address
-that was typed or bookmarked without one.
+The query parameter `location` names both, unless the address also has `workplace`. `Visit.url` and
+the search forms add that parameter, so looking at another location never changes the workplace.
+
+Two tabs can work at different locations. A cookie only supplies the workplace for an address that
+was typed or bookmarked without one.
 """
 
 from __future__ import annotations
@@ -19,19 +21,22 @@ _YEAR_S = 365 * 24 * 3600
 
 
 def choose(visit: Visit) -> None:
-    """Set the location of an admitted visitor."""
+    """Set the workplace of an admitted visitor."""
     if not visit.stock.is_loaded:
         return
+    is_in_address = "location" in visit.query or bool(visit.workplace)
+    is_move = visit.form.get("kind") == "move"
     in_form = visit.form.get("location")
-    if visit.form.get("kind") == "move":  # Its field is the source, which can be another branch.
-        visit.location = visit.query.get("location", usual(visit))
-    elif in_form and in_form != visit.booking_location():
-        visit.location = in_form
-    elif "location" not in visit.query and _is_arriving(visit):
-        visit.location = usual(visit)
-    is_only_location = visit.location == MAIN and not visit.has_several_locations()
-    if is_only_location and visit.route.section == "scan":
-        visit.location = ""  # That screen names the location even if there is nothing to choose.
+    if is_move or visit.route.section == "files":
+        in_form = None  # The source of a move, or a file's location, can be another branch.
+    if in_form and in_form != visit.booking_location():
+        visit.work_at(in_form)
+    elif not is_in_address and (is_move or _is_arriving(visit)):
+        visit.work_at(usual(visit))
+    if visit.route.section == "scan":
+        # That screen shows only the workplace, and names it even if there is nothing to choose.
+        is_only_location = visit.workplace == MAIN and not visit.has_several_locations()
+        visit.work_at("" if is_only_location else visit.workplace)
 
 
 def _is_arriving(visit: Visit) -> bool:
@@ -53,12 +58,12 @@ def usual(visit: Visit) -> str:
 
 
 def remember(visit: Visit, response: Response) -> None:
-    """Store the location that the request has named, for the next tab."""
+    """Store the workplace that the request has named, for the next tab."""
     if "if-none-match" in visit.headers:
         return  # A live update is not a choice.
     fields = visit.form if visit.route.method == "POST" else visit.request.query_params
     if "location" not in fields:
         return
-    value = quote(visit.location, safe="")
+    value = quote(visit.workplace, safe="")
     if value != visit.request.cookies.get(_COOKIE, ""):
         visit.set_cookie(response, _COOKIE, value, _YEAR_S if value else 0)

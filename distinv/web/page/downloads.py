@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from codecs import BOM_UTF8
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from typing import TypeAlias
 
 import anyio
 from starlette.responses import Response
@@ -18,7 +20,9 @@ from distinv.web.page.visit import PageRoute, Visit
 from distinv.web.problems import RequestError, busy
 from distinv.web.temporary import StoredFile
 
-TABLES = {
+Tables: TypeAlias = Mapping[str, Callable[[Visit], Awaitable[Table]]]
+
+TABLES: Tables = {
     "stock": overview.table,
     "orders": orders.table,
     "history": history.table,
@@ -30,20 +34,20 @@ ROWS_MAX = 1_048_575
 """Number of rows that a spreadsheet can open. It would drop any further rows."""
 
 
-def routes(slots: anyio.Semaphore) -> list[PageRoute]:
+def routes(slots: anyio.Semaphore, tables: Tables) -> list[PageRoute]:
     """`slots` limits the concurrent downloads, including the reports of the HTTP API."""
-    return [PageRoute("GET", "/ui/download", partial(_download, slots))]
+    return [PageRoute("GET", "/ui/download", partial(_download, slots, tables))]
 
 
-async def _download(slots: anyio.Semaphore, visit: Visit) -> Response:
+async def _download(slots: anyio.Semaphore, tables: Tables, visit: Visit) -> Response:
     if slots.value == 0:
         raise busy("There are too many downloads. Try again later.")
     async with slots:
-        return await while_connected(visit.request.receive, partial(_prepare, visit))
+        return await while_connected(visit.request.receive, partial(_prepare, tables, visit))
 
 
-async def _prepare(visit: Visit) -> Response:
-    _, build = visit.language, TABLES.get(visit.query.get("table", ""))
+async def _prepare(tables: Tables, visit: Visit) -> Response:
+    _, build = visit.language, tables.get(visit.query.get("table", ""))
     if build is None:
         raise RequestError(404, "not_found", _("There is no such list."))
     try:

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from distinv._util.times import DAY_END, DAY_START, UnknownZone, parse_time
 from distinv.model import Cursor, LedgerEntry, Page
+from distinv.web.page.entry_facts import happened_at, shown_note, shown_reference
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen
 from distinv.web.page.movements import Movement, movements_of
@@ -22,9 +23,9 @@ def routes() -> list[PageRoute]:
 
 
 async def _history(visit: Visit) -> Response:
-    # Older entries never change, and a filter by location is too expensive to repeat on each sale.
-    is_live = not any(map(visit.query.get, ("after", "location")))
-    visit.stop_if_unchanged(is_live and visit.stock.copy.seq)
+    is_live = not visit.query.get("after")  # Older entries never change.
+    # A search by location can be expensive, so a sale elsewhere must not repeat it.
+    visit.stop_if_unchanged(is_live and visit.stock.copy.orders_position(visit.location))
     return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _entries))
 
 
@@ -38,11 +39,12 @@ async def table(visit: Visit) -> Table:
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),
-                *(label, entry.reason, entry.reference, entry.note, entry.actor),
+                *(label, entry.reason, shown_reference(entry.reference, _), shown_note(entry)),
+                *(entry.actor, happened_at(entry)),
             )
 
     headings = [_("Time"), _("SKU"), _("Name"), _("Location"), _("Change"), _("On hand"), _("Unit")]
-    headings += [_("Movement"), _("Reason"), _("Reference"), _("Note"), _("By")]
+    headings += [_("Movement"), _("Reason"), _("Reference"), _("Note"), _("By"), _("Happened at")]
     return Table("history", headings, rows())
 
 

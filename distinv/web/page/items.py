@@ -1,18 +1,17 @@
-"""An item's page, with its stock, its latest movements, and forms to receive and correct."""
+"""An item's page, with its stock, its latest movements, and forms that book or count it."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import datetime
 from functools import partial
-from typing import NamedTuple
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
-from distinv.model import Item, LedgerEntry, Level
-from distinv.web.page import queued, typed_times
+from distinv.model import Item, LedgerEntry
+from distinv.web.page import header
+from distinv.web.page.chart import curve_of
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import Movement, movements_of
 from distinv.web.page.overview import stock_of
@@ -55,45 +54,48 @@ async def _show(visit: Visit) -> Response:
         shortage=shortage,
         reorder_point=reorder_point,
         entries=entries,
-        curve=curve_of(charted, levels) if charted else None,
+        curve=curve_of(charted, levels, has_older=len(charted) == HISTORY) if charted else None,
     )
 
 
 async def _book(visit: Visit) -> Response:
-    _, form, client = visit.language, visit.form, visit.client
     item = visit.stock.get_item(visit.query.get("sku", ""))
-    adjusts = form.get("action") == "adjust"
-    location = visit.booking_location()
-    key = form.get("key") or new_key()
-    needs_recount = False
+    book = _count if visit.form.get("action") == "count" else _move
     try:
-        quantity = visit.quantity(form.get("quantity", ""), item)
-        if not quantity:
-            raise FormError(_("Enter a quantity above 0."))
-        time = typed_times.arrival(visit)
-        send = partial(
-            client.adjust if adjusts else client.receive,
-            {item.sku: -quantity if adjusts and form.get("direction") != "add" else quantity},
-            location=location,
-            reference=form.get("reference"),
-            note=form.get("note"),
-            occurred_at=time,
-            idempotency_key=key,
-        )
-        if time is None:
-            receipt = await send()
-        else:
-            await visit.clock.synchronize(client)
-            movement = queued.QueuedMovement(visit, time, [item.sku], [location])
-            receipt = await movement.book(key, send)
-            needs_recount = await movement.needs_recount(receipt)
-    except queued.Postponed as postponed:
-        visit.fail(postponed.as_form_error(visit))
-        return await _show(visit)
+        quantity = visit.quantity(visit.form.get("quantity", ""), item)
+        return await book(visit, item.sku, quantity, header.location(visit))
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)
-    return await visit.booked(receipt, "/ui/article", sku=item.sku, recount=needs_recount)
+
+
+async def _count(visit: Visit, sku: str, quantity: int, location: str) -> Response:
+    async with visit.counting_lock:
+        receipt = await visit.client.set_on_hand(
+            sku,
+            quantity,
+            location=location,
+            force=True,
+            reason="count",
+            reference=header.reference(visit),
+            occurred_at=header.time(visit),
+            idempotency_key=visit.form.get("key"),
+        )
+    return await visit.booked(receipt, "/ui/article", sku=sku, superseded=bool(receipt.superseded))
+
+
+async def _move(visit: Visit, sku: str, quantity: int, location: str) -> Response:
+    _ = visit.language
+    form = visit.form
+    if not quantity:
+        raise FormError(_("Enter a quantity above 0."))
+    adjusts = form.get("action") == "adjust"
+    if adjusts and form.get("direction") != "add":
+        quantity = -quantity
+    command = visit.client.adjust if adjusts else visit.client.receive
+    send = partial(command, {sku: quantity}, location=location, note=form.get("note"))
+    booked = await header.book(visit, send, form.get("key") or new_key(), [sku], [location])
+    return await booked.show(visit, "/ui/article", sku=sku)
 
 
 async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
@@ -120,57 +122,3 @@ def _since_change_of_unit(movements: Sequence[Movement], item: Item) -> list[Led
             break
         entries.append(entry)
     return entries
-
-
-class Curve(NamedTuple):
-    """Chart of an item's total stock over time: the units on hand, minus any shortfall."""
-
-    path: str
-    """SVG path data for a 100 by 100 view box."""
-    lowest: int
-    highest: int
-    start: datetime
-    end: datetime
-    zero: float
-    """The y coordinate of a stock of 0."""
-
-
-def curve_of(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> Curve:
-    """Build the chart from ledger entries. `entries` is sorted newest first and is never empty.
-
-    `levels` supplies the stock at locations that the entries do not mention, and the shortfalls.
-    They must have been read before the entries.
-    """
-    on_hand = {level.location: level.on_hand for level in levels}
-    on_hand |= {entry.location: entry.on_hand_after for entry in reversed(entries)}
-    total = sum(on_hand.values()) - _shortfall_after(entries, levels)
-    # Steps are keyed by seq, so that a transfer is a single step of zero height.
-    steps: dict[int, tuple[datetime, int]] = {}
-    for entry in entries:
-        steps.setdefault(entry.seq, (entry.at, total))
-        if entry.kind != "shortfall":
-            total -= entry.delta
-    totals = [total, *[after for _, after in steps.values()]]
-    start = entries[-1].at
-    end = entries[0].at
-    bottom = min(0, *totals)
-    span = max(0, *totals) - bottom or 1
-
-    def y_of(quantity: int) -> float:
-        return round(100 - 100 * (quantity - bottom) / span, 1)
-
-    path = f"M0 {y_of(total)}"
-    for at, after in reversed(steps.values()):
-        x = 2 + 96 * (at - start) / (end - start) if end > start else 2
-        path += f"H{x:.2f}V{y_of(after)}"
-    return Curve(f"{path}H100", min(totals), max(totals), start, end, y_of(0))
-
-
-def _shortfall_after(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> int:
-    """Return the total shortfall after the entries, some of which may be newer than the levels."""
-    versions = {level.location: level.version for level in levels}
-    shortfall = sum(level.shortfall for level in levels)
-    for entry in entries:
-        if entry.kind == "shortfall" and entry.seq > versions.get(entry.location, 0):
-            shortfall += entry.delta
-    return shortfall

@@ -12,7 +12,7 @@ from distinv.api.history.features import Feature
 from distinv.api.till_claims import is_claim
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
-from distinv.web.page import till_claims
+from distinv.web.page import header, till_claims
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
@@ -101,13 +101,13 @@ async def _advance(visit: Visit) -> Response:
     _ = visit.language
     client = visit.client
     action = visit.form.get("action", "")
-    commands = {"commit": client.commit, "ship": client.fulfill, "cancel": client.release}
+    commands = {"commit": client.commit, "cancel": client.release}
     order = await _read(visit)
     if is_claim(order):
         return await till_claims.release(visit, order)
     shown = visit.form.get("version", "")
     try:
-        if action not in commands:
+        if action not in (*commands, "ship"):
             raise FormError(_("Choose one of the buttons."))
         # A form that is sent twice has changed the order itself. Its key replays the first result.
         is_repeated = order.state not in _OPEN or (action, order.state) == ("commit", "committed")
@@ -115,6 +115,8 @@ async def _advance(visit: Visit) -> Response:
             raise FormError(_("The order has changed in the meantime. Check it, and try again."))
         # Live updates replace the form, so its key must not depend on when it was rendered.
         key = f"page-order-{order.id}-{shown[:20]}-{action}"
+        if action == "ship":
+            return await _ship(visit, order, key)
         order = await commands[action](order.id, idempotency_key=key)
     except ReservationClosed:
         visit.fail(FormError(_("Nothing was booked, because the order is no longer open.")))
@@ -123,8 +125,14 @@ async def _advance(visit: Visit) -> Response:
         visit.fail(error)
         return await _order(visit)
     await visit.catch_up(order.version)
-    booked_seq = order.version if action == "ship" else 0  # Only shipping moves any stock.
-    return visit.redirect("/ui/order", id=order.id, booked=booked_seq)
+    return visit.redirect("/ui/order", id=order.id)
+
+
+async def _ship(visit: Visit, order: Reservation, key: str) -> Response:
+    skus = {line.sku for line in order.lines}
+    locations = {line.location or MAIN for line in order.lines}
+    booked = await header.book(visit, partial(visit.client.fulfill, order.id), key, skus, locations)
+    return await booked.show(visit, "/ui/order", id=order.id)
 
 
 async def table(visit: Visit) -> Table:

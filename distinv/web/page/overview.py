@@ -58,6 +58,8 @@ class Stock(NamedTuple):
     available: int
     available_anywhere: int
     reorder_point: int | None
+    unsellable: int
+    """The part of `on_hand` that is at locations that are not sellable."""
 
 
 def routes() -> list[PageRoute]:
@@ -84,12 +86,20 @@ async def _overview(visit: Visit) -> Response:
         page=page,
         pages=pages,
         rows=[stock_of(copy, item, chosen.location) for item in items],
-        recent=list(islice((change for change in copy.recent() if change.lines), RECENT)),
+        recent=list(islice(_recent_changes(copy, chosen.location), RECENT)),
         leaves_claim=_leaves_claim,
         moved_lines=_moved_lines,
         servers_are_well=_are_servers_well(visit),
         elections=elections,
     )
+
+
+def _recent_changes(copy: StockCopy, location: str) -> Iterator[Change]:
+    """Yield the latest changes with their lines at a location. A move keeps both of its ends."""
+    for change in copy.recent(location):
+        lines = tuple(line for line in change.lines if location in ("", line.location))
+        if lines:
+            yield change if change.kind == "transfer" else evolve(change, lines=lines)
 
 
 def _moved_lines(change: Change) -> list[ChangeLine]:
@@ -208,4 +218,5 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
         sum(level.available for level in sellable),
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),
+        sum(level.on_hand for level in levels if not copy.is_sellable(level.location)),
     )

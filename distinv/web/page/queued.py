@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from datetime import datetime, timedelta
 from math import ceil
+from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -20,7 +21,7 @@ from distinv.api.history.counts import dated_lines
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.rules import GRACE_US
-from distinv.model import LedgerEntry, Receipt, datetime_of
+from distinv.model import LedgerEntry, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
@@ -34,6 +35,7 @@ AGE_MAX = timedelta(microseconds=Limits().keys_kept_us)
 """The servers forget an idempotency key after this time, and would book a repetition again."""
 _LEDGER_ROWS = 1_000
 _TIME_DIGITS = 13
+_Result = TypeVar("_Result")
 
 
 class Postponed(Exception):
@@ -86,6 +88,11 @@ def too_old(visit: Visit) -> FormError:
     return FormError(_("This entry is over a week old. Check the history before you repeat it."))
 
 
+def grace_left(visit: Visit, time: datetime) -> timedelta:
+    """Return for how long the servers would still book a movement in spite of a later count."""
+    return time + _GRACE + _CLOCK_ERROR - visit.now()
+
+
 def has_waited(visit: Visit, time: datetime) -> bool:
     return visit.now() - time > SAME_MOMENT
 
@@ -103,7 +110,7 @@ class QueuedMovement:
     _skus: Collection[str]
     _locations: Collection[str]
 
-    async def book(self, key: str, send: Callable[[], Awaitable[Receipt]]) -> Receipt:
+    async def book(self, key: str, send: Callable[[], Awaitable[_Result]]) -> _Result:
         """Call `send`, or raise Postponed or FormError if the movement would count twice."""
         visit = self._visit
         # This query comes first because it waits out an outage, during which the entry ages.
@@ -112,7 +119,7 @@ class QueuedMovement:
         is_old = queued_at is not None and visit.now() - queued_at > AGE_MAX
         if is_old and not is_repetition and await self._may_be_in_ledger():
             raise too_old(visit)
-        delay = self._time + _GRACE + _CLOCK_ERROR - visit.now()
+        delay = grace_left(visit, self._time)
         if is_repetition or delay <= timedelta(0) or not has_waited(visit, self._time):
             return await send()
         async with visit.counting_lock:  # After an outage, all phones send their queues at once.
@@ -129,10 +136,12 @@ class QueuedMovement:
             return True
         return any(entry.occurred_at == self._time for entry in entries)
 
-    async def needs_recount(self, receipt: Receipt) -> bool:
+    async def needs_recount(self, booked_seq: int, booked_at: datetime) -> bool:
         """Return whether the booked movement may be on the wrong side of a count."""
         try:
-            return await self._has_counted_twice(receipt) or await self._has_count_in_doubt()
+            if await self._has_counted_twice(booked_seq, booked_at):
+                return True
+            return await self._has_count_in_doubt()
         except InvalidRequest:  # The ledger has been archived, but the booking has succeeded.
             return True
 
@@ -143,11 +152,11 @@ class QueuedMovement:
             return False
         return await evolve(self, time=earliest)._later_counts() != await self._later_counts()
 
-    async def _has_counted_twice(self, receipt: Receipt) -> bool:
+    async def _has_counted_twice(self, booked_seq: int, booked_at: datetime) -> bool:
         """Return whether another process entered a count between `book`'s check and its command."""
-        if not SAME_MOMENT < receipt.at - self._time < _GRACE:
+        if not SAME_MOMENT < booked_at - self._time < _GRACE:
             return False
-        return any(seq < receipt.seq for seq in await self._later_counts())
+        return any(seq < booked_seq for seq in await self._later_counts())
 
     async def _later_counts(self) -> list[int]:
         """Return the seqs of the counts that saw the goods after they had moved."""

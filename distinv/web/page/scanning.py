@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
 from distinv.model import LedgerEntry, Receipt
-from distinv.web.page import queued, typed_times
+from distinv.web.page import header, queued
 from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
@@ -98,7 +98,7 @@ class _Screen:
         self.draft = Draft(visit, fields)
         self.settings = {name: fields.get(name, "") for name in _SETTINGS}
         self.settings["key"] = self.settings["key"] or new_key()
-        self.settings["location"] = fields.get("source") or fields.get("location") or visit.location
+        self.settings["location"] = fields.get("source") or fields.get("location", visit.workplace)
         self.kinds = [kind for kind, right in _RIGHTS.items() if visit.may(right)]
 
     def address(self, **more: str) -> str:
@@ -106,7 +106,7 @@ class _Screen:
         query = {name: self.settings[name] for name in _KEPT} | more
         if query["kind"] == "move":
             query["source"] = query["location"]
-        query["location"] = self._visit.location
+        query["location"] = self._visit.workplace
         return with_query(PATH, query)
 
     def add_scans(self, text: str) -> None:
@@ -134,8 +134,8 @@ class _Screen:
         match action:
             case "kind":
                 leaves_move = self.settings["kind"] == "move" and argument != "move"
-                if leaves_move and self._visit.location:
-                    self.settings["location"] = self._visit.location
+                if leaves_move:
+                    self.settings["location"] = self._visit.workplace
                 self.settings["kind"] = argument
             case "remove":
                 self.draft.remove(argument)
@@ -159,9 +159,13 @@ class _Screen:
         if any(self.draft.check(line).problem for line in self.draft.lines):
             raise FormError(_("Not booked: correct or remove the marked lines."))
         lines = self.draft.totals()
+        header.check_answered(visit, visit.form.get("location"))
         time = queued.made_at(visit)
-        if self.settings["kind"] == "delivery":
-            time = typed_times.arrival(visit) or time
+        # A form of release 0.7 lacks this field, and also sends what was typed for other kinds.
+        if "has_time_field" in visit.form or self.settings["kind"] == "delivery":
+            time = header.time(visit) or time
+        elif self.settings["kind"] != "sale":
+            self.settings["reference"] = ""
         send = partial(self._send, lines, time)
         if time is None:
             return await visit.booked(await send(), self.address())
@@ -170,7 +174,7 @@ class _Screen:
             locations.append(self.settings["destination"])
         movement = queued.QueuedMovement(visit, time, lines, locations)
         receipt = await movement.book(self.settings["key"], send)
-        needs_recount = await movement.needs_recount(receipt)
+        needs_recount = await movement.needs_recount(receipt.seq, receipt.at)
         is_undated = queued.is_undated(visit)
         return await visit.booked(
             receipt, self.address(), recount=needs_recount, undated=is_undated
@@ -183,6 +187,7 @@ class _Screen:
         settings = self.settings
         location = settings["location"]
         key = settings["key"]
+        reference = settings["reference"].strip()
         match settings["kind"]:
             case "delivery":
                 reference = settings["delivery_note"].strip()
@@ -195,7 +200,12 @@ class _Screen:
                 )
             case "move" if settings["destination"] not in ("", location):
                 return await client.transfer(
-                    lines, location, settings["destination"], occurred_at=time, idempotency_key=key
+                    lines,
+                    location,
+                    settings["destination"],
+                    reference=reference,
+                    occurred_at=time,
+                    idempotency_key=key,
                 )
             case "move":
                 raise FormError(_("Choose the location to which the goods are moved."))
@@ -203,7 +213,6 @@ class _Screen:
                 place = self._visit.stock.copy.locations.get(location)
                 if place is not None and not place.sellable:
                     raise FormError(_("Nothing is sold from {location}.", location=location))
-                reference = settings["reference"].strip()
                 return await client.purchase(
                     lines,
                     location=location,
@@ -216,6 +225,7 @@ class _Screen:
                     {sku: -quantity for sku, quantity in lines.items()},
                     location=location,
                     reason=settings["reason"],
+                    reference=reference,
                     note=settings["note"].strip(),
                     occurred_at=time,
                     idempotency_key=key,
@@ -253,26 +263,29 @@ class _Screen:
         self.settings["location"] = locations[0]
         self.settings[reference_field] = first.reference or ""
         self.settings["note"] = first.note or ""
+        self.settings |= header.time_fields(first.occurred_at)
         if first.kind == "transfer":
             self.settings["destination"] = locations[-1]
-        elif first.kind == "receive":
-            self.settings |= typed_times.arrival_fields(first.occurred_at)
         elif first.kind == "adjust":
             self.settings["reason"] = first.reason or ""
 
     def render(self, status: int = 0, **values: object) -> Response:
-        """Render the screen. A kind or location that is not on offer becomes the first one."""
+        """Render the screen. It asks for the location if there are several, and none is chosen."""
         visit = self._visit
         settings = self.settings
         copy = visit.stock.copy
         if settings["kind"] not in self.kinds:
             settings["kind"] = self.kinds[0] if self.kinds else ""
         refused_location = ""
-        if settings["location"] not in visit.locations():
+        allowed = visit.locations()
+        if settings["location"] not in allowed:
             refused_location = settings["location"]
-            settings["location"] = visit.locations()[0]
-        if settings["kind"] != "move" and settings["location"] != visit.booking_location():
-            visit.location = settings["location"]
+            settings["location"] = allowed[0] if len(allowed) == 1 else ""
+        if settings["kind"] != "move" and settings["location"] not in (
+            "",
+            visit.booking_location(),
+        ):
+            visit.work_at(settings["location"])
         # Without JavaScript, only the address can bring the lines back from another page.
         back = self.address(**settings, **self.draft.fields())
         is_too_long = len(back) > _ADDRESS_CHARS_MAX

@@ -47,6 +47,7 @@ from distinv.web.page import (
 )
 from distinv.web.page.cluster_clock import ClusterClock
 from distinv.web.page.language import LANGUAGES
+from distinv.web.page.reordering import Reordering
 from distinv.web.page.visit import (
     CREDENTIAL_COOKIE,
     LANGUAGE_COOKIE,
@@ -112,7 +113,9 @@ class Site:
     @_routes.default
     def _collect_routes(self) -> list[PageRoute]:
         routes = [route for module in _MODULES for route in module.routes()]
-        return [*routes, *downloads.routes(self._downloads)]
+        reordering = Reordering()
+        tables = {**downloads.TABLES, "reorder": reordering.table}
+        return [*routes, *reordering.routes(), *downloads.routes(self._downloads, tables)]
 
     def routes(self) -> list[Route]:
         routes = [
@@ -246,7 +249,8 @@ class Site:
         token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
 
         async def remember(visit: Visit) -> Response:
-            response = visit.redirect("/", location=visit.location or chosen_location.usual(visit))
+            visit.work_at(visit.workplace or chosen_location.usual(visit))
+            response = visit.redirect("/")
             visit.set_cookie(response, CREDENTIAL_COOKIE, token, None)
             return response
 
@@ -270,10 +274,14 @@ async def _read_form(visit: Visit) -> dict[str, str]:
     _, request = visit.language, visit.request
     try:
         text = (await read_body(request.receive, request.headers)).decode()
-        return dict(parse_qsl(text, errors="strict", max_num_fields=visit.route.fields_max))
+        fields = parse_qsl(
+            text, keep_blank_values=True, errors="strict", max_num_fields=visit.route.fields_max
+        )
     except ValueError:
         problem = _("Invalid form data. Reload the page.")
         raise RequestError(400, "invalid_request", problem) from None
+    # An empty location is an unanswered question, but a missing one has a default.
+    return {name: value for name, value in fields if value or name == "location"}
 
 
 def _media_type(name: str) -> str | None:

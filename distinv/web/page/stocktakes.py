@@ -19,7 +19,7 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.model import Count, CountLine, Item
-from distinv.web.page import counting, queued
+from distinv.web.page import counting, header, queued
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Row,
@@ -78,7 +78,11 @@ async def listing(visit: Visit) -> Response:
 
 
 async def begin(visit: Visit) -> Response:
-    location = visit.form.get("location") or visit.booking_location()
+    try:
+        location = header.location(visit)
+    except FormError as error:
+        visit.fail(error)
+        return await listing(visit)
     key = visit.form.get("key")
     count = await visit.client.open_count(location=location, idempotency_key=key)
     return visit.redirect("/ui/stocktake", id=count.id)

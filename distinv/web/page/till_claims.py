@@ -26,7 +26,9 @@ async def _list(visit: Visit) -> Response:
     short_levels = copy.short_levels
     if sku:
         short_levels = [(each, location) for each, location in short_levels if each == sku]
-    rows = [*short_levels, *copy.till_claims.oldest_first(sku)]
+    if visit.location:
+        short_levels = [(each, place) for each, place in short_levels if place == visit.location]
+    rows = [*short_levels, *copy.till_claims.oldest_first(sku, visit.location)]
     page, pages = page_number(visit, len(rows))
     shown = rows[(page - 1) * ROWS : page * ROWS]
     return visit.render(

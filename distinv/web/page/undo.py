@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, InsufficientStock, NotFound
 from distinv.model import Item, Line
+from distinv.web.page import header
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
 from distinv.web.page.movements import movements_of
 from distinv.web.page.returns import returned_units
-from distinv.web.page.visit import PageRoute, Visit
+from distinv.web.page.visit import PageRoute, Visit, new_key
 
 
 def routes() -> list[PageRoute]:
@@ -69,24 +71,35 @@ async def _lines_with_items(visit: Visit, booking: Booking) -> list[tuple[Line, 
 async def _return(visit: Visit) -> Response:
     """Take back some goods of a sale. The servers know how many have come back before."""
     _ = visit.language
-    to = visit.form.get("to", "")  # This is "at LOCATION", "nowhere", or else the original place.
     booking = await read_booking(visit.client, visit.number("seq"))
     try:
         lines = _returned_lines(visit, booking)
         if not lines:
             raise FormError(_("Enter a quantity above 0."))
-        receipt = await visit.client.reverse(
-            booking.seq,
-            lines,
-            location=to.removeprefix("at ") if to.startswith("at ") else None,
-            restock=to != "nowhere",
-            reason="returned",
-            idempotency_key=visit.form.get("key"),
-        )
+        booked = await _take_back(visit, booking, lines, visit.form.get("key") or new_key())
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)
-    return await visit.booked(receipt, visit.back("/ui/history"))
+    return await booked.show(visit, visit.back("/ui/history"))
+
+
+async def _take_back(
+    visit: Visit, sale: Booking, lines: list[Line] | None, key: str
+) -> header.Booked:
+    """Book the return of `lines`, or of all that is left, as the form's header describes it."""
+    to = visit.form.get("to", "")  # This is "at LOCATION", "nowhere", or else the original place.
+    location = to.removeprefix("at ") if to.startswith("at ") else None
+    header.check_answered(visit, location)
+    send = partial(
+        visit.client.reverse,
+        sale.seq,
+        lines,
+        location=location,
+        restock=to != "nowhere",
+        reason="returned",
+    )
+    skus = [line.sku for line in lines or sale.lines]
+    return await header.book(visit, send, key, skus, [location] if location else sale.locations)
 
 
 def _returned_lines(visit: Visit, booking: Booking) -> list[Line]:
@@ -124,15 +137,23 @@ async def _undo(visit: Visit) -> Response:
     """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
     seq = visit.number("seq")
     answer = visit.form.get("returned")
-    reason = "returned" if answer == "yes" else "correction"
+    needs_recount = False
     try:
         booking = await read_booking(visit.client, seq)
         if booking.is_undone:
             return visit.redirect(visit.back(), undone=seq)
         if not answer and booking.is_sale and await _may_be_counted(visit, booking):
-            return visit.render("undo", shortages=(), may_retry=False)
-        receipt = await visit.client.reverse(seq, reason=reason, idempotency_key=booking.undo_key)
-        await visit.catch_up(receipt.seq)
+            return visit.render("undo", shortages=(), may_retry=False, sale=booking)
+        key = booking.undo_key or new_key()
+        if answer == "yes":
+            undo_seq, needs_recount = await _take_back(visit, booking, None, key)
+        else:
+            receipt = await visit.client.reverse(seq, reason="correction", idempotency_key=key)
+            undo_seq = receipt.seq
+        await visit.catch_up(undo_seq)
+    except FormError as error:
+        visit.fail(error)
+        return visit.render("undo", shortages=(), may_retry=False, sale=booking)
     except InsufficientStock as error:
         is_ordered = len(visit.ordered_obstacles(error)) == len(error.shortages)
         return visit.render(
@@ -141,4 +162,4 @@ async def _undo(visit: Visit) -> Response:
     except DistinvError as error:
         visit.fail(error)
         return visit.render("undo", shortages=(), may_retry=visit.is_temporary())
-    return visit.redirect(visit.back(), undone=seq)
+    return visit.redirect(visit.back(), undone=seq, recount=needs_recount)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from math import ceil
 from pathlib import Path
 from shutil import copyfileobj
 
@@ -26,7 +27,8 @@ from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import MAIN
-from distinv.web.page import upload_layouts
+from distinv.web.page import queued, upload_layouts
+from distinv.web.page.language import FormError
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
 from distinv.web.page.visit import Visit
@@ -104,6 +106,7 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
 
     With `as_new`, the lines are booked even if the same file was imported before.
     """
+    await _check_age(visit, upload)
     upload.is_resumed = upload.state == "begun"
     if as_new and not upload.is_resumed:
         upload.import_id = upload.id
@@ -134,6 +137,19 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     if upload.answered or report.doubts or not upload.review.is_built_in:
         await anyio.to_thread.run_sync(_save_layout, upload, confirmed(report))
     await visit.catch_up(report.seq)
+
+
+async def _check_age(visit: Visit, upload: UploadedFile) -> None:
+    """Raise FormError while the servers would book the file's movements despite a later count."""
+    _ = visit.language
+    if upload.occurred_at is None or upload.options["kind"] in ("set", "count", "items"):
+        return
+    await visit.clock.synchronize(visit.client)
+    minutes = ceil(queued.grace_left(visit, upload.occurred_at).total_seconds() / 60)
+    if minutes > 0:
+        raise FormError(
+            _("Not booked: the time is too recent. Book again in {count} min.", count=minutes)
+        )
 
 
 def _save_layout(upload: UploadedFile, report: ImportReport) -> None:

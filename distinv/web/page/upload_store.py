@@ -40,12 +40,15 @@ class UploadedFile:
         content: StoredFile,
         kind: dict[str, Any],
         layouts: SavedLayouts,
-        location: str = "",
     ) -> None:
         self.id = secrets.token_hex(8)
         self.name = name
-        self.location = location
+        self.location = ""
         """The visitor's chosen location, for the lines that name none."""
+        self.asks_location = False
+        """Whether the form's location was left open, so that `main` would be a guess."""
+        self.occurred_at: datetime | None = None
+        """The typed time, for the lines that state none."""
         self.uploaded_at = datetime.now(UTC)
         self.content: StoredFile | None = content
         """The file, until it is booked."""
@@ -87,7 +90,20 @@ class UploadedFile:
 
     @property
     def options(self) -> dict[str, Any]:
-        return self.review.arguments
+        arguments = self.review.arguments
+        if self.occurred_at is None or arguments["kind"] == "items":
+            return arguments
+        return arguments | {"occurred_at": self.occurred_at}
+
+    @property
+    def lacks_location(self) -> bool:
+        """Whether neither the visitor nor the file has said where the goods are."""
+        review = self.review
+        if not self.asks_location or review.layout is None or review.layout.location:
+            return False
+        if "location" not in review.roles or review.options["kind"] == "count":
+            return False
+        return not any(role == "location" or "@" in role for role in review.columns.values())
 
     @property
     def size(self) -> int:

@@ -18,7 +18,7 @@ from distinv.files.reviewing.review import notes_without
 from distinv.model import Count
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
-from distinv.web.page import upload_steps
+from distinv.web.page import header, upload_steps
 from distinv.web.page.language import FormError
 from distinv.web.page.multipart import read_form
 from distinv.web.page.spreadsheets import attachment
@@ -161,13 +161,20 @@ async def _read_upload(visit: Visit) -> UploadedFile:
     content.finish()
     if not content.size:
         raise FormError(_("The file is empty.") if name else _("Choose a file."))
-    return UploadedFile(
-        name[-_NAME_CHARS_MAX:],
-        content,
-        _chosen_kind(visit),
-        layouts_of(visit.claims),
-        visit.location,
+    upload = UploadedFile(
+        name[-_NAME_CHARS_MAX:], content, _chosen_kind(visit), layouts_of(visit.claims)
     )
+    upload.occurred_at = header.time(visit)
+    _take_location(visit, upload)
+    return upload
+
+
+def _take_location(visit: Visit, upload: UploadedFile) -> None:
+    if visit.has_several_locations():
+        upload.location = visit.form.get("location", visit.workplace)
+        upload.asks_location = visit.form.get("location") == ""
+    else:
+        upload.location = visit.workplace
 
 
 def _chosen_kind(visit: Visit) -> dict[str, Any]:
@@ -187,7 +194,7 @@ def _is_due(visit: Visit, upload: UploadedFile, action: str) -> bool:
     if visit.form.get("revision", "0") != str(upload.revision):
         return False  # The visitor has not seen the present preview.
     if action == "book":
-        return upload.report is not None
+        return upload.report is not None and not upload.lacks_location
     return action != "undo"
 
 
@@ -200,6 +207,8 @@ async def _step(visit: Visit, upload: UploadedFile, action: str, store: UploadSt
         upload.restart(_chosen_kind(visit))
     elif action == "answer":
         _take_answers(visit, upload)
+    elif action == "location":
+        _take_location(visit, upload)
     elif action == "columns":
         _take_columns(visit, upload)
     return await upload_steps.preview(visit, upload)
@@ -255,6 +264,6 @@ async def _choices(visit: Visit) -> dict[str, Any]:
             listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
             counts = [count async for count in listed if count.state == "open"]
     locations = visit.locations()
-    if visit.location in locations:
-        locations = [visit.location]
+    if visit.workplace in locations:
+        locations = [visit.workplace]
     return {"kinds": kinds, "counts": [count for count in counts if count.location in locations]}

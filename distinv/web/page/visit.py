@@ -37,6 +37,7 @@ from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page.booking import Booking
 from distinv.web.page.cluster_clock import ClusterClock
+from distinv.web.page.entry_facts import happened_at, shown_note, shown_reference
 from distinv.web.page.language import FormError, Language, QuantityQuestioned, choose_language
 from distinv.web.problems import RequestError
 
@@ -44,7 +45,7 @@ CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
 READ_TIMEOUT_S = 2.0
 STATIC = files(__package__) / "static"
-_SHOWN_ONCE = ("booked", "undone", "saved", "code", "recount", "undated")
+_SHOWN_ONCE = ("booked", "undone", "saved", "code", "recount", "undated", "superseded")
 """Query parameters that report the result of a form. Links from the page do not repeat them."""
 _CODE_CHARS_MIN, _CODE_CHARS_MAX = 4, 40
 """Lengths of a code that is recognized next to other text in a field."""
@@ -58,6 +59,9 @@ _TEMPLATES = Environment(
     auto_reload=False,
 )
 _TEMPLATES.globals["zip"] = zip
+_TEMPLATES.globals["happened_at"] = happened_at
+_TEMPLATES.globals["shown_note"] = shown_note
+_TEMPLATES.globals["shown_reference"] = shown_reference
 _TEMPLATES.globals["movement_labels"] = {
     kind.name.lower(): each.label for kind, each in MOVEMENTS.items()
 }
@@ -137,7 +141,10 @@ class Visit:
         """Keeps this process from changing a stocktake between a query and a command."""
         self.route = route
         self.headers = headers_of(request.scope)
-        self.query = request.query_params
+        query = dict(request.query_params)
+        self.workplace = query.pop("workplace", query.get("location", ""))
+        """The location at which the visitor books, or "" if none is chosen."""
+        self.query = QueryParams(query)
         self.form: Mapping[str, str] = {}
         self.stock = stock
         self.language = choose_language(
@@ -182,6 +189,10 @@ class Visit:
         rights = ("count", "sell") if booking.is_sale else ("count",)
         return any(self.may(right, booking.locations) for right in rights)
 
+    def may_take_returns(self) -> bool:
+        """Return whether the visitor may take back sold goods, whichever branch has sold them."""
+        return self.may("sell") or self.may("count")
+
     def has_server_before(self, feature: Feature) -> bool:
         return not all_support(backend_of(self.client), feature)
 
@@ -201,16 +212,20 @@ class Visit:
 
     @property
     def location(self) -> str:
-        """The chosen location, or "" for all locations. See `chosen_location`."""
+        """The location shown, or "" for all locations. See `chosen_location`."""
         return self.query.get("location", "")
 
-    @location.setter
-    def location(self, name: str) -> None:
+    def work_at(self, name: str) -> None:
+        """Make a location the workplace, and show it."""
+        self.workplace = name
         self.query = QueryParams({**self.query, "location": name})
 
     def booking_location(self) -> str:
-        """Return the location at which a form books unless the visitor changes it."""
-        return self.location or self.locations()[0]
+        """Return the location that a form proposes, or "" if the form must ask."""
+        allowed = self.locations()
+        if self.workplace:
+            return self.workplace if self.workplace in allowed else ""
+        return allowed[0] if len(allowed) == 1 else ""
 
     def number(self, name: str) -> int:
         """Return a numeric query parameter, or 0 if it is missing or invalid."""
@@ -274,7 +289,7 @@ class Visit:
         return copy.level(sku, location).shortfall + copy.till_claims.units(sku, location).total > 0
 
     def has_oversold_goods(self) -> bool:
-        return bool(self.stock.copy.till_claims or self.stock.copy.short_levels)
+        return self.stock.copy.has_oversold_goods(self.location)
 
     def ordered_obstacles(self, error: ShortageError) -> dict[Shortage, Obstacle]:
         """Return the shortages that orders have caused, with no committed claim among them."""
@@ -288,15 +303,19 @@ class Visit:
     # --- links --------------------------------------------------------------------------------
 
     def url(self, path: str, /, **query: object) -> str:
-        """Return the URL for a view. It keeps the chosen location, unless it names another."""
-        if "location" in QueryParams(path.partition("?")[2]):
-            return self.plain_url(path, **query)
-        query.setdefault("location", self.location)
+        """Return the URL for a view. It keeps the workplace, whichever `location` it shows."""
+        places = {}
+        shown = QueryParams(path.partition("?")[2]).get("location")
+        if shown is None:
+            shown = str(query.setdefault("location", self.location) or "")
+            if not shown and self.has_several_locations():
+                places["location"] = ""  # Otherwise, the cookie could replace "All locations".
+        if shown != self.workplace:
+            places["workplace"] = self.workplace
         url = self.plain_url(path, **query)
-        if query["location"] or not self.has_several_locations():
+        if not places:
             return url
-        # Without the empty parameter, the cookie could replace "All locations".
-        return f"{url}{'&' if '?' in url else '?'}location="
+        return f"{url}{'&' if '?' in url else '?'}{urlencode(places)}"
 
     def plain_url(self, path: str, /, **query: object) -> str:
         """Return the URL for a route, with the path prefix. Empty parameters are left out."""
@@ -330,10 +349,10 @@ class Visit:
         return with_query(path, dict(parse_qsl(query)) | changes)
 
     def sections(self) -> list[tuple[Section, str]]:
-        """Return the entries of the navigation bar, each with its URL."""
+        """Return the entries of the navigation bar, with URLs that show the workplace again."""
         first = {r.section: r for r in reversed(self._routes) if r.method == "GET"}
         return [
-            (section, self.url(first[section].path))
+            (section, self.url(first[section].path, location=self.workplace or self.location))
             for section in get_args(Section)
             if section in first and any(map(self.may, first[section].rights))
         ]

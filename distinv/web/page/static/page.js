@@ -103,9 +103,15 @@ function utcOffset(time) {
   return `${minutes > 0 ? "-" : "+"}${offset}`;
 }
 
-// Without the offset, the server would read the time of a delivery in its own time zone.
+// Without the offset, the server would read the time of a booking in its own time zone.
 function sendUtcOffset({ target: field }) {
   if (field.name === "arrived_at") field.form.elements.utc_offset.value = utcOffset(field.value);
+}
+
+// A time that applies to the booking must not be folded away.
+function keepTimeVisible(event) {
+  const field = event.target.closest(".when[open] > summary")?.parentElement.querySelector("input");
+  if (field?.value || field?.validity.badInput) event.preventDefault();
 }
 
 function withParameter(address, name, value) {
@@ -119,7 +125,9 @@ function withParameter(address, name, value) {
 // Replaces the tab's address. It names the chosen location, so that a reload cannot take another tab's.
 function showAddress(address) {
   const url = new URL(address, location.href);
-  if (byId("chosen-location")) url.searchParams.set("location", document.body.dataset.location);
+  const { location: workplace, locationShown } = document.body.dataset;
+  if (byId("chosen-location")) url.searchParams.set("location", locationShown);
+  if (workplace === locationShown) url.searchParams.delete("workplace");
   history.replaceState(null, "", url);
 }
 
@@ -128,6 +136,7 @@ function chooseLocation(name) {
   const shown = document.body.dataset;
   if (!byId("chosen-location") || name === shown.location) return;
   shown.location = name;
+  shown.locationShown = name;
   shown.url = withParameter(shown.url, "location", name);
   byId("chosen-location").textContent = name;
   for (const link of document.querySelectorAll("a[href^='/']")) link.href = withParameter(link.href, "location", name);
@@ -146,6 +155,8 @@ function update(old, fresh) {
     old.nodeValue = fresh.nodeValue;
     return;
   }
+  if (old.matches("[data-live] .when")) return; // The server does not know what is being typed.
+  if (old.matches(".when[open]")) fresh.open = true;
   for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
   const identity = (node) => `${node.nodeName} ${node.dataset ? node.dataset.key : ""}`;
@@ -275,6 +286,7 @@ showLocalTimes(document);
 // Reloading the answer to a failed form must still resubmit that form.
 if (byId("chosen-location") && document.body.dataset.url && !byId("problem")) showAddress(location.href);
 document.addEventListener("input", sendUtcOffset, { capture: true });
+document.addEventListener("click", keepTimeVisible);
 if (byId("credential-file")) signInByFile(byId("credential-file"));
 else if (document.body.dataset.url) stayLive();
 renewUsedForms();

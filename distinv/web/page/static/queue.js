@@ -136,7 +136,9 @@ class Queue {
     if (entry.madeAt === undefined) return this.settleTimes();
     if (entry.steps.length) return this.completeLines(entry);
     const time = { made_at: entry.madeAt, doubt_ms: entry.doubtMs || 0 };
-    const response = await post(entry.url, withFields(entry.fields, { ...entry.fixed, ...time }));
+    // Rendering the lines of an entry of release 0.7 must not make its hidden time apply.
+    const older = entry.type === "booking" ? { has_time_field: "" } : {};
+    const response = await post(entry.url, withFields(entry.fields, { ...older, ...entry.fixed, ...time }));
     if (!response) return false;
     this.recordOutcome(entry, response);
     return true;

@@ -106,7 +106,7 @@ class ScanScreen {
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       const action = event.submitter ? event.submitter.value : "add";
-      if (action === "book" && form.elements.kind.value === "delivery" && !arrival.reportValidity()) return;
+      if (action === "book" && !this.hasValidHeader()) return;
       if (code.value.trim()) this.draft.steps.push({ code: code.value });
       code.value = "";
       code.focus({ preventScroll: action !== "add" });
@@ -145,8 +145,15 @@ class ScanScreen {
 
   // --- settings ---------------------------------------------------------------------------------
 
+  // Asks for what is missing. The server would refuse the booking too, but only after an outage.
+  hasValidHeader() {
+    const { location: place, arrived_at: time } = this.form.elements;
+    place.required = true;
+    return place.reportValidity() && time.reportValidity();
+  }
+
   settingFields() {
-    return [...this.form.querySelectorAll("#settings :is(input, select)")];
+    return [...this.form.querySelectorAll("#settings :is(input, select):not([name=has_time_field])")];
   }
 
   // Returns the settings as the screen shows them.
@@ -161,6 +168,7 @@ class ScanScreen {
       else field.value = values.get(field.name) || "";
       if (field.name === "location") this.offerDestinations(); // The destination is set after it.
     }
+    if (values.get("arrived_at")) this.form.querySelector(".when").open = true;
   }
 
   // Changes the tab, the visible settings, the button and the submitted kind, all at once.
@@ -169,22 +177,21 @@ class ScanScreen {
     const chosen = tabs.find((tab) => tab.value === `kind ${kind}`);
     if (!chosen) return; // The credential no longer allows this kind.
     for (const tab of tabs) tab.setAttribute("aria-current", tab === chosen);
-    for (const part of this.form.querySelectorAll("[data-kind]")) part.hidden = part.dataset.kind !== kind;
+    for (const part of this.form.querySelectorAll("[data-kind]")) part.hidden = !part.dataset.kind.split(" ").includes(kind);
     this.form.querySelector("button[value=book]").textContent = chosen.dataset.book;
     this.form.elements.kind.value = kind;
     const locationLabel = byId("location-label");
     if (locationLabel) locationLabel.textContent = chosen.dataset.location;
   }
 
-  // The first location is only a default, so it does not replace "All locations".
   followLocation() {
     if (this.form.elements.kind.value === "move") return; // Its source can be another branch.
     const field = this.form.elements.location;
-    const isChosen = document.body.dataset.location || field.selectedIndex > 0;
+    const isChosen = document.body.dataset.location || field.options;
     if (field.value && isChosen) chooseLocation(field.value);
   }
 
-  // Replaces the source of a move with the chosen location.
+  // Replaces the source of a move with the workplace, or asks again if there is none.
   leaveMove() {
     const { kind, location: field } = this.form.elements;
     const chosen = document.body.dataset.location;
@@ -200,7 +207,7 @@ class ScanScreen {
     if (!source.options) return; // There is only one location.
     const chosen = destination.value;
     const prompts = [...destination.options].filter((option) => !option.value);
-    const others = [...source.options].filter((option) => !option.selected);
+    const others = [...source.options].filter((option) => option.value && !option.selected);
     const options = others.map(({ text, value }) => new Option(text, value, false, value === chosen));
     destination.replaceChildren(...prompts, ...options);
   }
@@ -278,6 +285,7 @@ class ScanScreen {
     for (const field of this.settingFields()) {
       if (!kept.includes(field.name)) field.value = "";
     }
+    this.form.querySelector(".when").open = false;
     this.startDraft();
     this.clearNotices();
   }
@@ -294,7 +302,7 @@ class ScanScreen {
       fields: draft.fields,
       // Other steps only refresh the screen, or would add lines that the person has not seen.
       steps: draft.steps.filter((step) => step.code || step.do?.startsWith("choose ")),
-      fixed: { ...settings, do: "book" },
+      fixed: { ...settings, has_time_field: "yes", do: "book" },
       lines: draft.lines,
       label: this.describe(settings),
       madeAt: draft.madeAt,
@@ -307,7 +315,8 @@ class ScanScreen {
     const parts = [this.form.querySelector(".tabs [aria-current=true]").textContent];
     if (settings.kind === "move") parts.push(`${settings.location} → ${settings.destination}`);
     else if (byId("location-label")) parts.push(settings.location);
-    if (settings.kind === "sale" && settings.reference) parts.push(settings.reference);
+    if (settings.kind !== "delivery" && settings.reference) parts.push(settings.reference);
+    if (settings.arrived_at) parts.push(localTime(new Date(settings.arrived_at)));
     const goods = [...this.draft.lines, ...unsentScans(this.draft)];
     if (goods.length > NAMES_SHOWN) goods.splice(NAMES_SHOWN, Infinity, "…");
     return [...parts, goods.join(", ")].join(" · ");

@@ -1,0 +1,30 @@
+"""The time, the reference and the note of a ledger entry, as a shop's staff should read them."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from distinv.api.till_references import is_of_till
+from distinv.files.booking.marks import is_generated_undo_reference, without_generated_id
+from distinv.model import LedgerEntry
+from distinv.till.records import NOTE_PREFIX
+from distinv.web.page.language import Language
+
+
+def happened_at(entry: LedgerEntry) -> datetime:
+    """Return when the goods moved or were counted. Only a fast clock states a later time."""
+    return min(entry.counted_at or entry.occurred_at or entry.at, entry.at)
+
+
+def shown_reference(reference: str | None, _: Language) -> str:
+    if reference and is_generated_undo_reference(reference):
+        return _("Undone import")
+    return reference or ""
+
+
+def shown_note(entry: LedgerEntry) -> str:
+    """Return the note without the hashes by which tills and imports recognize their bookings."""
+    note = entry.note or ""
+    if is_of_till(entry.reference) and note.startswith(NOTE_PREFIX):
+        return ""
+    return without_generated_id(note)

@@ -1,0 +1,99 @@
+"""The header of every booking: where and when it happened, and its reference.
+
+`templates/header.html` has the fields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from datetime import datetime
+from typing import NamedTuple
+
+from starlette.responses import Response
+
+from distinv.api.history.features import Feature
+from distinv.model import Receipt, Reservation
+from distinv.web.page import queued
+from distinv.web.page.language import FormError
+from distinv.web.page.typed_times import FIELD_CHARS, past_time
+from distinv.web.page.visit import Visit
+
+
+class Booked(NamedTuple):
+    seq: int
+    needs_recount: bool
+
+    async def show(self, visit: Visit, path: str, **query: object) -> Response:
+        """Redirect to a view with the "Booked" notice."""
+        await visit.catch_up(self.seq)
+        return visit.redirect(path, **query, recount=self.needs_recount, booked=self.seq)
+
+
+def location(visit: Visit) -> str:
+    """Return the form's location. Raises FormError if the form asked, and got no answer."""
+    check_answered(visit, visit.form.get("location"))
+    return visit.form.get("location") or visit.workplace or visit.locations()[0]
+
+
+def check_answered(visit: Visit, name: str | None) -> None:
+    """Raise FormError for an empty location. A form without that field passes None."""
+    _ = visit.language
+    if name == "" and visit.has_several_locations():
+        raise FormError(_("Choose the location."))
+
+
+def reference(visit: Visit) -> str | None:
+    return visit.form.get("reference", "").strip() or None
+
+
+def time(visit: Visit) -> datetime | None:
+    """Return the form's time, if one was typed. Raises FormError."""
+    _ = visit.language
+    text = visit.form.get("arrived_at", "")
+    if not text:
+        return None
+    if visit.has_server_before(Feature.DATED_COUNTS):
+        raise FormError(_("The servers need an upgrade to accept the time of a booking."))
+    problem = _("The time of the booking must be an unambiguous time in the past.")
+    return past_time(visit, text + visit.form.get("utc_offset", ""), problem)
+
+
+def time_fields(at: datetime | None) -> dict[str, str]:
+    """Return the form fields for the time of an earlier booking, if that time was typed."""
+    text = ""
+    if at and not at.second and not at.microsecond:  # The field holds whole minutes.
+        text = at.astimezone().isoformat(timespec="minutes")
+    return {"arrived_at": text[:FIELD_CHARS], "utc_offset": text[FIELD_CHARS:]}
+
+
+async def book(
+    visit: Visit,
+    send: Callable[..., Awaitable[Receipt | Reservation]],
+    key: str,
+    skus: Collection[str],
+    locations: Collection[str],
+) -> Booked:
+    """Call `send` with the form's time and reference, to move `skus` at `locations`.
+
+    Raises FormError if a later count already includes the goods, but the servers cannot tell yet.
+    """
+    at = time(visit)
+
+    async def send_with_header() -> Receipt | Reservation:
+        return await send(reference=reference(visit), occurred_at=at, idempotency_key=key)
+
+    if at is None:
+        return Booked(_seq_of(await send_with_header()), needs_recount=False)
+    await visit.clock.synchronize(visit.client)
+    movement = queued.QueuedMovement(visit, at, skus, locations)
+    try:
+        result = await movement.book(key, send_with_header)
+    except queued.Postponed as postponed:
+        raise postponed.as_form_error(visit) from None
+    seq = _seq_of(result)
+    booked_at = result.at if isinstance(result, Receipt) else visit.now()
+    return Booked(seq, await movement.needs_recount(seq, booked_at))
+
+
+def _seq_of(result: Receipt | Reservation) -> int:
+    return result.seq if isinstance(result, Receipt) else result.version

@@ -1,0 +1,73 @@
+"""Reads the forms of the live page, and fills them in as a browser without JavaScript would."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from html.parser import HTMLParser
+from urllib.parse import urlencode
+
+
+@dataclass
+class Form:
+    id: str
+    method: str
+    address: str
+    fields: dict[str, str] = field(default_factory=dict)
+    """What the browser sends if nothing is changed."""
+    times: list[str] = field(default_factory=list)
+    """The names of the fields for a time."""
+    choices: list[str] = field(default_factory=list)
+    """The values of all buttons, including radio buttons."""
+
+    async def submit(self, browser, file=None, **changes):
+        fields = self.fields | changes
+        if self.method == "get":
+            return await browser.open(f"{self.address.partition('?')[0]}?{urlencode(fields)}")
+        if file is None:
+            return await browser.open(self.address, "POST", body=urlencode(fields).encode())
+        start = "--EDGE\r\nContent-Disposition: form-data; name="
+        body = "".join(f'{start}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
+        body += f'{start}"file"; filename="file.csv"\r\n\r\n{file}\r\n--EDGE--\r\n'
+        media = "multipart/form-data; boundary=EDGE"
+        return await browser.open(self.address, "POST", body=body.encode(), content_type=media)
+
+
+class _FormReader(HTMLParser):
+    def __init__(self):
+        super().__init__()
+        self.forms = []
+        self._form = None
+        self._select = ""
+
+    def handle_starttag(self, tag, attrs):
+        given = dict(attrs)
+        if tag == "form":
+            self._form = Form(given.get("id", ""), given.get("method", "get"), given["action"])
+            self.forms.append(self._form)
+        elif self._form:
+            self._read_field(tag, given)
+
+    def _read_field(self, tag, given):
+        form = self._form
+        value = given.get("value", "")
+        kind = given.get("type")
+        if tag == "select":
+            self._select = given["name"]
+        elif tag == "option" and ("selected" in given or self._select not in form.fields):
+            form.fields[self._select] = value
+        elif tag == "button" or kind == "radio":
+            form.choices.append(value)
+        elif tag == "input" and kind not in ("file", "checkbox"):
+            form.fields[given["name"]] = value
+            if kind == "datetime-local":
+                form.times.append(given["name"])
+
+    def handle_endtag(self, tag):
+        if tag == "form":
+            self._form = None
+
+
+def forms_in(html):
+    reader = _FormReader()
+    reader.feed(html)
+    return reader.forms
