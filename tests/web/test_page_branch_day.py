@@ -65,8 +65,8 @@ def correct_an_item(clerk):
     clerk.enter("q", "creme")
     clerk.click("Search")
     clerk.page.click("#articles tbody a")
-    clerk.page.fill("#count [name=quantity]", "0")
-    clerk.book("Book the count")
+    clerk.page.fill("#adjust [name=quantity]", "10")
+    clerk.book("Correct")
     clerk.look("02-item")
     assert clerk.page.locator("#receive").bounding_box()["y"] < SCREEN["height"] * 0.75
     clerk.click("Stock")

@@ -271,3 +271,37 @@ def test_sales_and_scans_need_no_storage(shop, failing):
     phone.scan("MUG", "MUG")
     phone.settle()
     assert lines(shop) == {"MUG": (2, 9)}
+
+
+def type_earlier_time(phone):
+    time = datetime.now(UTC).replace(second=0, microsecond=0) - timedelta(hours=2)
+    phone.page.click(".when summary")
+    phone.page.fill("[name=arrived_at]", f"{time:%Y-%m-%dT%H:%M}")
+    return time
+
+
+def test_move_asks_for_its_source_and_keeps_its_typed_time_during_an_outage(shop):
+    shop.client.set_on_hand("MUG", 1, location="back", reason="count", force=True)
+    phone = shop.phone("/ui/scan?location=&kind=move")
+    phone.is_connected = False
+    phone.scan("MUG")
+    phone.press("Book the move")
+    assert phone.read("#bookings li") == []
+    phone.enter("location", "main")
+    type_earlier_time(phone)
+    phone.press("Book the move")
+    expect(phone.page.locator("[name=arrived_at]")).to_be_hidden()
+    phone.reconnect()
+    assert [shop.client.level("MUG", name).on_hand for name in ("main", "back")] == [9, 1]
+
+
+def test_time_of_a_shipment_survives_a_live_update(shop):
+    order = shop.client.reserve({"MUG": 2})
+    phone = shop.phone(f"/ui/order?id={order.id}&ship=1")
+    time = type_earlier_time(phone)
+    shop.client.commit(order.id)
+    expect(phone.page.locator("#summary")).to_contain_text("Committed")
+    expect(phone.page.locator("[name=utc_offset]")).to_have_value("+00:00")
+    phone.press("Yes, ship the order")
+    expect(phone.page.locator("#booked")).to_be_visible()
+    assert shop.client.ledger(newest_first=True).items[0].occurred_at == time

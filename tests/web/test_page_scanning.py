@@ -108,13 +108,13 @@ async def test_delivery_is_one_command_and_keeps_its_settings(shop):
 async def test_moves_sales_and_write_offs_need_their_settings(shop):
     await shop.client.put_location("back", sellable=False)
     screen = await (await visit(shop)).scan("MUG", "MUG", delivery_note="DN-7")
-    screen = await screen.send("kind move")
+    screen = await screen.send("kind move", location="main")
     assert "Choose the location" in (await screen.send("book", destination="main")).text
     screen = await screen.send("book")
     assert "Booked: 2. Moved · Blue mug (MUG) · main → back" in screen.text
     screen = await (await screen.scan("MUG")).send("kind sale")
     assert "Nothing is sold from back" in (await screen.send("book", location="back")).text
-    screen = await screen.send("book", reference="R-1")
+    screen = await screen.send("book", location="main", reference="R-1")
     assert screen.fields["reference"] == ""
     screen = await (await screen.scan("MUG")).send("kind write-off")
     assert "Choose a reason" in (await screen.send("book")).text
@@ -259,7 +259,7 @@ async def test_lines_that_were_counted_since_are_not_brought_back(shop):
 async def test_lines_are_brought_back_with_their_own_settings(shop, kind, name, booked, later):
     for location in "back", "van":
         await shop.client.put_location(location)
-    screen = await (await visit(shop, f"/ui/scan?kind={kind}")).scan("MUG")
+    screen = await (await visit(shop, f"/ui/scan?kind={kind}&location=main")).scan("MUG")
     undone = await (await screen.send("book", **{name: booked})).undo()
     again = await undone.send(re.search('value="(again .*?)"', undone.html)[1], **{name: later})
     assert (again.fields["location"], again.fields[name]) == ("main", booked)
@@ -308,7 +308,7 @@ async def test_screen_offers_only_what_the_credential_allows(shop, rights, kinds
     screen = await (await visit(shop)).scan("MUG", "NEW")
     assert re.findall('value="kind (.*?)"', screen.html) == kinds
     assert "/ui/barcode" not in screen.html
-    done = await (await screen.send(f"remove {screen.ids[0]}")).send("book")
+    done = await (await screen.send(f"remove {screen.ids[0]}")).send("book", location="main")
     assert ("/ui/undo" in done.html) == may_undo
     if may_undo:
         assert "Undone." in (await done.undo()).text

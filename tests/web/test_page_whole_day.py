@@ -155,7 +155,7 @@ def test_a_whole_day_ends_with_the_calculated_stock(day, sales, tmp_path):
     count(day, first, second)
     reorder(day, third)
 
-    day.go("Stock")
+    day.page.goto("/?location=")
     day.look("stock")
     assert levels_in(day.download(), "SKU", "Location", "On hand") == day.stock
     day.page.get_by_role("link", name="Deutsch").click()
@@ -200,6 +200,9 @@ def upload_orders_while_the_leader_fails(day, sales):
     day.look("orders-question")
     day.page.locator("#questions").get_by_role("radio", name="as sold").check()
     day.button("Update the preview").click()
+    day.page.wait_for_selector("#answered")
+    day.page.select_option("#decision [name=location]", "main")
+    day.button("Use this location").click()
     day.shows("#statuses tr:has-text('neighbour')", "Sold")
     day.look("orders-preview")
     changes = day.client.watch(after=day.client.list_levels(limit=1).as_of)
@@ -215,7 +218,7 @@ def upload_orders_while_the_leader_fails(day, sales):
 
 def receive_move_sell_and_undo(day, first, second, third):
     day.go("Scan")
-    day.scan("Delivery", {first: 24, second: 2}, delivery_note="DN-1")
+    day.scan("Delivery", {first: 24, second: 2}, location="main", delivery_note="DN-1")
     day.look("delivery")
     day.button("Book the delivery").click()
     day.shows("#booked", "DN-1")
@@ -246,6 +249,7 @@ def count(day, first, second):
     day.page.click("#chosen-location")
     day.page.get_by_role("link", name="All locations").click()
     day.go("Stocktakes")
+    day.page.select_option("select[name=location]", "main")
     day.button("Start a stocktake").click()
     day.page.wait_for_url("**/stocktake?id=*")
     day.stock[first, "main"] -= 3

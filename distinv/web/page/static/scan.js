@@ -209,7 +209,8 @@ class ScanScreen {
     const prompts = [...destination.options].filter((option) => !option.value);
     const others = [...source.options].filter((option) => option.value && !option.selected);
     const options = others.map(({ text, value }) => new Option(text, value, false, value === chosen));
-    destination.replaceChildren(...prompts, ...options);
+    if (options.length > 1) options.unshift(...prompts);
+    destination.replaceChildren(...options);
   }
 
   // --- changing the draft -----------------------------------------------------------------------

@@ -1,0 +1,270 @@
+"""Every form that moves or counts goods says where and when, tested without JavaScript."""
+
+from __future__ import annotations
+
+import html
+import re
+from datetime import timedelta
+from urllib.parse import parse_qs, urlsplit
+
+import anyio
+import pytest
+from asgi_caller import Caller
+from support.page_forms import forms_in
+
+from distinv import LiveStock, new_key
+from distinv.credentials import make_claims
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web import make_app
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+KEY = new_key()
+ITEM = "/ui/article?sku=MUG"
+WITHOUT_GOODS = {
+    *("/ui/new-item", "/ui/edit-item", "/ui/locations", "/ui/stocktakes"),
+    *("/ui/order commit", "/ui/order cancel", "/ui/stocktake discard", "/ui/files items"),
+    "/ui/undo",  # A correction has the place and time of the mistake.
+    "/ui/stocktake apply",  # Its lines have their own times.
+}
+"""Paths, or paths with an action, that need no header. Every other form is tested."""
+
+
+class Tab:
+    def __init__(self, app, now):
+        self._call = Caller(app, sec_fetch_site="same-origin")
+        self._cookie = "distinv-uploads=clerk"
+        self._now = now
+
+    async def open(self, path, method="GET", **request):
+        await anyio.sleep(0.1)  # The copy of the stock catches up in virtual time.
+        response = await self._call(method, path, cookie=self._cookie, **request)
+        if response.status == 303:
+            return await self.open(response.headers["location"])
+        self.status = response.status
+        self.html = response.body.decode()
+        return self.html
+
+    def links(self, text=""):
+        found = re.findall(f'<a [^>]*href="(/[^"#]*)[^>]*>{text}', self.html)
+        return [html.unescape(link) for link in found]
+
+    def form(self, name):
+        return next(f for f in forms_in(self.html) if name in (f.id, f.fields.get("action")))
+
+    def ago(self, hours):
+        return self._now - timedelta(hours=hours)
+
+    def typed(self, hours):
+        return f"{self.ago(hours).astimezone():%Y-%m-%dT%H:%M}"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def cluster(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    async with MemoryCluster(1, key=KEY) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def client(cluster):
+    async with cluster.client() as client:
+        await client.put_item("MUG")
+        for name in "leeds", "york":
+            await client.put_location(name)
+        yield client
+
+
+@pytest.fixture
+def key():
+    return KEY
+
+
+@pytest.fixture
+async def tab(cluster, client, key):
+    now = (await client.receive({"MUG": 1})).at
+    for name in "leeds", "york":
+        await client.receive({"MUG": 50}, location=name, occurred_at=now - timedelta(days=30))
+    async with cluster.client(None, key=key) as web, LiveStock(web) as stock:
+        app = make_app(web, stock=stock)
+        async with app.router.lifespan_context(app):
+            await stock.wait()
+            yield Tab(app, now)
+
+
+async def mugs(client):
+    return [(await client.level("MUG", name)).on_hand for name in ("main", "leeds", "york")]
+
+
+async def find_bookings(tab):
+    """Follow the links from Leeds, and return each kind of booking with its view and its form."""
+    found = {}
+    addresses = ["/?location=leeds"]
+    seen = set()
+    for address in addresses:
+        url = urlsplit(address)
+        query = parse_qs(url.query)
+        view = url.path, "ship" in query, "cancel" in query, str(query.get("seq"))
+        if view in seen or url.path == "/ui/download":
+            continue
+        seen.add(view)
+        assert 'data-location="leeds"' in await tab.open(address), address
+        if url.path != "/ui/locations":
+            addresses += tab.links()
+        for index, form in enumerate(forms_in(tab.html)):
+            path = urlsplit(form.address).path
+            if form.method != "post" or not form.choices or path in WITHOUT_GOODS:
+                continue
+            for kind in kinds_of(form):
+                if f"{path} {kind}" not in WITHOUT_GOODS:
+                    found[path, kind] = address, index
+    return found
+
+
+def kinds_of(form):
+    if form.id == "upload":
+        return filter(None, form.choices)
+    tabs = [choice.removeprefix("kind ") for choice in form.choices if choice.startswith("kind ")]
+    return tabs or [form.fields["action"]]
+
+
+async def enter(tab, form, kind, quantity, time):
+    """Fill in what and when, and leave the location as the form proposes it."""
+    assert form.times, f"{form.address} has no time"
+    values = {name: quantity for name in form.fields if name.startswith(("quantity", "total"))}
+    values |= dict.fromkeys(form.times, time)
+    if form.id == "upload":
+        file = f"sku,quantity\nMUG,{quantity}\n"
+        if kind == "orders":
+            file = f"order,sku,quantity\nA1,MUG,{quantity}\n"
+        await form.submit(tab, file, kind=kind, **values)
+        await tab.form("book").submit(tab)
+    elif form.id == "draft":
+        values |= {"kind": kind, "destination": "york", "reason": "damaged", "reference": "R-1"}
+        await form.submit(tab, code="MUG\n" * quantity, do="book", **values)
+    else:
+        await form.submit(tab, code="MUG", **values)
+    assert tab.status == 200, kind
+
+
+@pytest.mark.slow
+async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf(client, tab):
+    await client.purchase({"MUG": 5}, location="leeds", occurred_at=tab.ago(500))
+    await client.reserve({"MUG": 1}, location="leeds")
+    stocktake = await client.open_count(location="leeds")
+    bookings = await find_bookings(tab)
+    assert len(bookings) >= 15
+    at_york = 50
+    for number, ((path, kind), (address, index)) in enumerate(bookings.items()):
+        hours = 400 - 10 * number
+        counted_at = tab.ago(hours)
+        await client.set_on_hand(
+            "MUG", 30, location="leeds", reason="count", force=True, occurred_at=counted_at
+        )
+        sale = await client.purchase({"MUG": 2}, location="leeds", occurred_at=tab.ago(hours - 2))
+        if path == "/ui/stocktake":
+            address = re.sub(r"id=\d+", f"id={stocktake.id}", address)
+        form = forms_in(await tab.open(address))[index]
+        if kind in ("count", "set"):  # A recount found 20 before the sale.
+            await enter(tab, form, kind, 20, tab.typed(hours - 1))
+            shelf = 18
+        elif kind in ("scan", "count:1"):
+            await enter(tab, form, f"count:{stocktake.id}", 20, tab.typed(hours - 1))
+            await client.apply_count(stocktake.id)
+            stocktake = await client.open_count(location="leeds")
+            shelf = 18
+        else:  # A mug moved before the count.
+            await enter(tab, form, kind, 1, tab.typed(hours + 1))
+            shelf = 28
+        if kind == "move":
+            at_york += 1
+        assert await mugs(client) == [1, shelf, at_york], (path, kind)
+        assert (await client.ledger(since=sale.seq + 1, location="leeds")).items, (path, kind)
+
+
+@pytest.mark.parametrize("shown", ["york", ""])
+@pytest.mark.parametrize(
+    "key",
+    [KEY, make_credential(KEY, make_claims("clerk", "read,sell", locations=["leeds"]))],
+    ids=["manager", "clerk"],
+)
+async def test_receipt_of_another_branch_is_returned_to_the_workplace(client, tab, shown):
+    await client.purchase({"MUG": 1}, location="york", reference="R-41")
+    search = forms_in(await tab.open("/ui/history?location=leeds"))[0]
+    await search.submit(tab, location=shown, reference="R-41")
+    await tab.open(tab.links("Return")[0])
+    await tab.form("return").submit(tab, **{"quantity.0": 1})
+    assert await mugs(client) == [1, 51, 49]
+    assert tab.links("Scan") == ["/ui/scan?location=leeds"]
+
+
+async def test_forms_ask_if_no_location_is_chosen(client, tab):
+    sale = await client.purchase({"MUG": 1}, location="york")
+    views = dict.fromkeys(["receive", "count", "adjust"], ITEM)
+    views |= {
+        "draft": "/ui/scan",
+        "begin": "/ui/stocktakes",
+        "return": f"/ui/booking?seq={sale.seq}",
+    }
+    goods = {"quantity": 2, "quantity.0": 1, "code": "MUG", "do": "book"}
+    for name, address in views.items():
+        await tab.open(address)
+        assert "Choose the location." in await tab.form(name).submit(tab, **goods), name
+    await tab.open(ITEM, "POST", body=b"quantity=1")  # A form without the field has a default.
+    assert await mugs(client) == [2, 50, 49]
+
+
+async def test_upload_asks_only_if_the_file_has_no_location(client, tab):
+    await tab.open("/ui/files")
+    upload = tab.form("upload")
+    assert "Book the file" not in await upload.submit(tab, "sku,quantity\nMUG,2\n", kind="receive")
+    await tab.form("location").submit(tab, location="york")
+    await tab.form("book").submit(tab)
+    await upload.submit(tab, "sku,quantity,location\nMUG,3,leeds\n", kind="receive")
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 53, 52]
+
+
+async def test_file_with_another_time_is_still_recognized(client, tab):
+    await tab.open("/ui/files?location=york")
+    upload = tab.form("upload")
+    await enter(tab, upload, "receive", 2, tab.typed(5))
+    file = "sku,quantity\nMUG,2\n"
+    assert "was booked before" in await upload.submit(
+        tab, file, kind="receive", arrived_at=tab.typed(4)
+    )
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 50, 52]
+
+
+async def test_undo_of_goods_that_came_back_has_the_header(client, tab):
+    sale = await client.purchase({"MUG": 1}, location="york", occurred_at=tab.ago(9))
+    for name in "leeds", "york":
+        await client.set_on_hand("MUG", 7, location=name, reason="count", force=True)
+    (form,) = forms_in(await tab.open(f"/ui/undo?seq={sale.seq}&location=leeds", "POST", body=b""))
+    assert "in the past" in await form.submit(tab, returned="yes", arrived_at="soon")
+    assert "Undone" in await form.submit(tab, returned="yes", arrived_at=tab.typed(1))
+    assert await mugs(client) == [1, 7, 7]
+
+
+async def test_older_count_says_that_it_changed_nothing(client, tab):
+    await tab.open(f"{ITEM}&location=york")
+    await tab.form("count").submit(tab, quantity="")
+    assert tab.status == 400
+    await enter(tab, tab.form("count"), "count", 0, "")
+    await enter(tab, tab.form("count"), "count", 9, tab.typed(1))
+    assert "The stock is unchanged" in tab.html
+    assert await mugs(client) == [1, 50, 0]
+
+
+async def test_sale_from_an_older_tab_ignores_the_hidden_time_of_a_delivery(client, tab):
+    await client.set_on_hand("MUG", 7, location="york", reason="count", force=True)
+    form = f"kind=sale&location=york&code=MUG&do=book&arrived_at={tab.typed(1)}"
+    await tab.open("/ui/scan", "POST", body=form.encode())
+    assert await mugs(client) == [1, 50, 6]
