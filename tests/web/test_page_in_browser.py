@@ -380,7 +380,7 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
 
 
 def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
-    page.goto("/ui/files?lang=de")
+    page.goto("/ui/files?lang=de&location=main")
     page.locator("[name=kind][value=set]").check()
     content = b"sku,on_hand,Zorp\nTEE,5,4\nSALZ,3,3\n"
     file = {"name": "lager.csv", "mimeType": "text/csv", "buffer": content}
