@@ -61,9 +61,8 @@ def record_new_kinds() -> None:
             subject = transaction.subjects[-1] = replace(subject, state=NEW)
         kind = kind if kind in kept else kind + NEW
         lines = [(*(*line, 0, 0, 0)[:10], 7) for line in lines]  # The store omits trailing zeros.
-        transaction.effects.append(
-            (kind, about, lines, item, location, subject or history.NewSubject(), (), None, False, 7)
-        )
+        effect = kind, about, lines, item, location, subject or history.NewSubject()
+        transaction.effects.append((*effect, (), None, False, 7))
 
     def annotate(transaction, recounts, is_return=None) -> None:
         transaction.effects[-1] = (*transaction.effects[-1][:6], recounts, is_return, False, 7)
