@@ -67,6 +67,9 @@ def _draw(draw: Draw, state: State) -> Row:
     old = [seq for seq, effects in state.history.items() if effects.time_us <= latest_us]
     group = draw.one(old[-3:], old[-3:], old, list(state.history))
     seq = draw.random.choice(group or [1])
+    # Like `distinv archive`, end at a command, and not at an expiry that has its own seq.
+    while seq in state.history and state.history[seq].has_operation("expire"):
+        seq -= 1
     fingerprint = 0
     if seq in state.history and draw.random.random() < 0.9:
         fingerprint = _fingerprint(state, seq)
