@@ -32,7 +32,8 @@ PUBLIC = {
         distinv distinv.sync distinv.calls distinv.config distinv.errors distinv.model distinv.web
         distinv.credentials:make_claims distinv.credentials:write_credential
         distinv.wire.keyring:make_credential distinv.http_errors:problem_of
-        distinv.runtime.verification distinv.telemetry.metrics distinv.telemetry.tracing
+        distinv.runtime.download distinv.runtime.verification
+        distinv.telemetry.metrics distinv.telemetry.tracing
     """,
     "Plugins": """
         distinv.plugins.hookspecs distinv.plugins.observer distinv.runtime.observers
