@@ -26,7 +26,9 @@ def _parser(default_cluster):
     return make_parser()
 
 
-class Shop:
+class KeyedCluster:
+    """A server with a cluster key, which issues credentials and opens clients with them."""
+
     def __init__(self, stack, folder, name):
         self._stack = stack
         self._folder = folder
@@ -73,7 +75,7 @@ class Shop:
 @contextmanager
 def open_shop(folder, name="shop"):
     with ExitStack() as stack:
-        yield Shop(stack, folder, name)
+        yield KeyedCluster(stack, folder, name)
 
 
 def count(inventory, lines, location="main"):
