@@ -10,7 +10,6 @@ An HTML comment on the line before each Python block says how the block is teste
     <!-- test: election X --> executed, and its election X is run in the simulator
     <!-- test: interface -->  compared with the methods (tests/inventory/test_client_interfaces.py)
     <!-- test: interface M --> the signatures in module M (test_copied_text.py)
-    <!-- test: tutorial -->   executed as part of the whole tutorial (test_tutorial.py)
     <!-- test: excerpt F -->  an excerpt of file F (test_snippets.py)
     <!-- test: celery -->     run with a stub for Celery (test_quickstart.py)
     <!-- test: notebook -->   run with top-level await (test_quickstart.py)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from importlib import import_module
 
 import pytest
-from documents import DOCS, ROOT, blocks
+from documents import DOCS, ROOT, blocks, links
 
 from distinv.sharedlog import relay
 
@@ -18,9 +18,8 @@ def test_shared_log_page_links_to_the_relay_rules() -> None:
     assert "(../../distinv/sharedlog/relay.py)" in (DOCS / "run/scaling.md").read_text("utf-8")
 
 
-def test_http_page_shows_the_nginx_configuration() -> None:
-    configuration = (ROOT / "examples/deploy/nginx.conf").read_text("utf-8")
-    assert f"```nginx\n{configuration}```\n" in (DOCS / "use/http.md").read_text("utf-8")
+def test_http_page_links_to_the_nginx_configuration() -> None:
+    assert (ROOT / "examples/deploy/nginx.conf", "") in links(DOCS / "use/http.md")
 
 
 def test_verification_page_shows_a_transcript() -> None:

@@ -85,6 +85,18 @@ def test_preorder_promises_only_the_free_stock_and_the_stock_on_order(office, si
         preorder(shop, "c", "MUG", 1)
 
 
+def test_preorder_does_not_promise_the_units_that_will_pay_off_a_shortfall(office, sign_in):
+    shop = sign_in("till", "main")
+    preorder = guide("preorder")
+    shop.ship({"MUG": 4}, happened=True)
+    with pytest.raises(InsufficientStock):
+        preorder(shop, "a", "MUG", 1)
+    guide("place_order")(office, "PO-1", {"MUG": 10})
+    with pytest.raises(InsufficientStock):
+        preorder(shop, "a", "MUG", 7)
+    assert preorder(shop, "a", "MUG", 6).state == "waiting"
+
+
 def test_return_to_a_supplier_is_subtracted_once_after_a_count(office, sign_in):
     clerk = sign_in("warehouse", "main")
     clerk.receive({"MUG": 20}, occurred_at=hours_ago(9))

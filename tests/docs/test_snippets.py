@@ -24,7 +24,6 @@ MARKS = (
     "hook",
     "election",
     "interface",
-    "tutorial",
 )
 
 

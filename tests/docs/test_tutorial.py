@@ -7,12 +7,10 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
-from io import BytesIO
+from doctest import DocTestParser, DocTestRunner
 from pathlib import Path
 from typing import Any
-from wsgiref.util import setup_testing_defaults
 
-import anyio
 import pytest
 from attrs import Factory, define, evolve
 from documents import DOCS
@@ -20,7 +18,6 @@ from documents import DOCS
 from distinv.cli.main import main
 from distinv.config import lan
 from distinv.testing.ports import free_port
-from distinv.testing.server_process import TIMEOUT_S, wait_until
 
 PAGE = DOCS / "start/tutorial.md"
 _BLOCK = re.compile(
@@ -29,7 +26,7 @@ _BLOCK = re.compile(
 )
 _TYPED = re.compile(r"^\$ (?P<command>.*)\n(?P<output>(?:[^$\n].*\n|\n)*)", re.MULTILINE)
 _VARIES = re.compile(
-    r"\d{4}-\d\d-\d\d [\d:.]+[+-]\d\d:\d\d|\d\d:\d\d(?= UTC)|"
+    r"\d{4}-\d\d-\d\d [\d:.]+[+-]\d\d:\d\d|"
     r"\b[0-9a-f]{16}\b|(?<=key )[0-9a-f]{8}|(?<=\bseq )\d+|\d+(?= ledger rows)"
 )
 """Output that differs between runs: times, random values and the position of a backup."""
@@ -43,7 +40,7 @@ class Reader:
     patch: pytest.MonkeyPatch
     capture: pytest.CaptureFixture[str]
     beacon_port: int = Factory(free_port)
-    program: dict[str, Any] = Factory(lambda: {"__name__": "shop"})
+    program: dict[str, Any] = Factory(dict)
     servers: list[subprocess.Popen[bytes]] = Factory(list)
 
     def type(self, command: str) -> str:
@@ -60,22 +57,18 @@ class Reader:
                 self.patch.setenv(*words[0].split("=", 1))
             case "kill":
                 subprocess.run(command, shell=True, check=True, cwd=self.directory)
-            case "curl":
-                return self.visit(*words)
             case "distinv" if words[0] == "serve":
                 self.serve(words)
             case "distinv":
-                if words[0] == "backup":  # The store may not be on disk yet.
-                    self.program["inventory"].cluster(digest=True)  # This makes servers write it.
                 main([*words, *self.network(words)])
                 return "".join(self.capture.readouterr())
             case _:
-                assert command == "python shop.py"  # The test executes the program itself.
+                pytest.fail(f"unknown command: {command}")
         return ""
 
     def network(self, words: list[str]) -> list[str]:
         """Return the options that make a command find these servers, even on a busy machine."""
-        if words[0] in ("backup", "verify", "keygen", "credential"):
+        if words[0] in ("verify", "keygen", "credential"):
             return []
         return ["--beacon-port", str(self.beacon_port), "--timeout", "60"]
 
@@ -90,24 +83,18 @@ class Reader:
             )
         )
 
-    def visit(self, *words: str) -> str:
-        """Call the WSGI application with these curl arguments, and return the response body."""
-        request: dict[str, Any] = {"PATH_INFO": words[-1].partition("localhost:8000")[2]}
-        if words[0] == "-d":
-            data = words[1].encode()
-            request |= {"REQUEST_METHOD": "POST", "CONTENT_LENGTH": str(len(data))}
-            request["wsgi.input"] = BytesIO(data)
-        else:
-            anyio.run(wait_until, self.page_is_current, TIMEOUT_S, "the front page is stale")
-        setup_testing_defaults(request)
-        return b"".join(self.program["shop"](request, lambda status, headers: None)).decode()
-
-    def page_is_current(self) -> bool:
-        """Return whether the shop's copy of the stock has caught up with the cluster."""
-        levels = self.program["inventory"].list_levels()
-        return all(self.program["stock"].available(each.sku) == each.available for each in levels)
+    def enter(self, session: str) -> None:
+        """Enter the statements of an interactive Python session, and compare their results."""
+        test = DocTestParser().get_doctest(session, self.program, PAGE.name, None, 0)
+        report: list[str] = []
+        result = DocTestRunner(verbose=False).run(test, out=report.append, clear_globs=False)
+        self.program = test.globs
+        assert result.attempted
+        assert not result.failed, "".join(report)
 
     def end(self) -> None:
+        if "till" in self.program:
+            self.program["till"].close()
         if "inventory" in self.program:
             self.program["inventory"].close()
         for server in self.servers:
@@ -136,8 +123,8 @@ def test_tutorial_output_matches_the_page(reader: Reader) -> None:
             case "text":
                 name = (block["mark"] or "").removeprefix("file: ")
                 (reader.directory / name).write_text(block["text"], "utf-8")
-            case "python":
-                exec(compile(block["text"], str(PAGE), "exec"), reader.program)
+            case "pycon":
+                reader.enter(block["text"])
             case "console":
                 for typed in _TYPED.finditer(block["text"]):
                     output = reader.type(typed["command"])
