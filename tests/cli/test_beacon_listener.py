@@ -4,61 +4,34 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Sequence
-from random import Random
 from types import ModuleType
 
 import anyio
 import pytest
 from attrs import evolve
+from support.cli.beacons import ADDRESS, beacon, datagrams
 from support.polling import eventually
 
 from distinv.cli.doctor.beacon_listener import BeaconListener, closed_addresses
 from distinv.config import Config, lan
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
-from distinv.entry import NO_BALLOT, NodeId
 from distinv.plugins.hookspecs import hookimpl
 from distinv.plugins.manager import Plugins
 from distinv.testing.ports import free_port
 from distinv.transport.api import Address, Datagram
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint
-from distinv.wire.messages import Beacon, Discover
-from distinv.wire.seal import KeySeal, PlainSeal, Seal
+from distinv.wire.messages import Discover
+from distinv.wire.seal import KeySeal
 
 pytestmark = pytest.mark.anyio
 
 DEADLINE_S = 20.0
-ADDRESS = ("10.0.0.7", 4747)
 
 
 def config_with(port: int) -> Config:
     config = lan()
     return evolve(config, network=evolve(config.network, beacon_port=port))
-
-
-def beacon(cluster: str = "shop", name: str = "north", cluster_id: int = 7) -> Beacon:
-    return Beacon(cluster, cluster_id, name, 0, None, NO_BALLOT, 0, 3, (), 2, 4)
-
-
-def datagrams(
-    *bodies: bytes, node: int = 5, boot: int = 6, seal: Seal | None = None
-) -> list[bytes]:
-    """Return the datagrams with which a server broadcasts these message bodies."""
-    config = lan()
-    endpoint = Endpoint(
-        self_id=NodeId(node),
-        boot=boot,
-        seal=seal or PlainSeal(),
-        random=Random(node),
-        timing=config.timing,
-        limits=config.limits,
-        payload_bytes=1_200,
-        cluster_id=7,
-    )
-    for body in bodies:
-        endpoint.send_to(ADDRESS, body, 0)
-    return [data for _, data in endpoint.flush(0)]
 
 
 def listener_after(*sent: bytes, key: bytes | None = None) -> BeaconListener:

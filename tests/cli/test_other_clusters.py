@@ -8,7 +8,7 @@ from typing import NoReturn
 
 import anyio
 import pytest
-from test_beacon_listener import beacon, datagrams
+from support.cli.beacons import beacon, datagrams
 
 from distinv.cli import connection
 from distinv.cli.connection import with_cluster_hint

@@ -5,15 +5,18 @@ from __future__ import annotations
 import threading
 
 import pytest
-from test_lending import direct_steps, interrupt_in, press_ctrl_c, server, trace  # noqa: F401
+from support.client import interrupted_calls
+from support.client.interrupted_calls import direct_steps, interrupt_in, press_ctrl_c, trace
 
 from distinv import sync
 from distinv.api.backend import backend_of
 from distinv.client import lending
 
+server = interrupted_calls.server
+
 
 @pytest.fixture
-def client(server):  # noqa: F811
+def client(server):
     with sync.InventoryClient("shop", servers=[server], transport="udp") as client:
         yield client
 

@@ -11,6 +11,7 @@ from threading import Thread
 from types import SimpleNamespace
 
 import pytest
+from support.client.interrupted_calls import press_ctrl_c
 
 from distinv.client import lending
 from distinv.client.lending import Lender, Loan
@@ -200,10 +201,6 @@ def napping(rig):
     rig.sleep(rig.call)
     rig.wakes, rig.results, rig.sent = 0, [], []
     return rig
-
-
-def press_ctrl_c():
-    raise KeyboardInterrupt
 
 
 def test_caller_completes_its_call_and_tells_a_polling_loop(rig):

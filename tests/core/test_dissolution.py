@@ -7,7 +7,8 @@ from random import Random
 import pytest
 from attrs import evolve
 from core_harness import CLUSTER_ID, MS, CoreCluster, Server, command, voter_set
-from test_reconfiguration import QUICK, running_cluster
+from support.core.other_clusters import HIGHER, LOWER, is_over, meet
+from support.core.voter_changes import QUICK, running_cluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
@@ -27,22 +28,12 @@ from distinv.storage.api import BaseRecord, BootstrapRecord
 from distinv.wire.messages import AppendAck, Beacon, Heartbeat, HeartbeatAck
 from distinv.wire.versions import NEWEST_PROTOCOL
 
-LOWER, HIGHER = CLUSTER_ID - 1, CLUSTER_ID + 1
-
-
-def meet(server: Server, cluster_id: int = HIGHER, *, has_client_data: bool = True) -> None:
-    server.turn(events.OtherClusterFound(cluster_id, "theirs", has_client_data))
-
 
 def kinds(server: Server) -> list[int]:
     """Return the kinds of the entries in the server's log."""
     log = server.node.log
     bodies = log.bodies(log.base.index + 1, log.last_index, 1 << 30)
     return [entry.kind for entry in bodies or ()]
-
-
-def is_over(cluster: CoreCluster, *ids: int) -> bool:
-    return all(successor_cluster(cluster[id].node) is not None for id in ids)
 
 
 def settled(count: int = 3) -> tuple[CoreCluster, Server]:

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 from core_harness import MS, CoreCluster, Server
+from support.core.steady_load import repeat_every, write_as_clients_do
+from support.core.voter_changes import running_cluster, voters_of
 from support.sweeps import sweep
-from test_reconfiguration import running_cluster, voters_of
-from test_reconfiguration_under_load import repeat_every, write_as_clients_do
 
 from distinv.config import Timing
 from distinv.core import events

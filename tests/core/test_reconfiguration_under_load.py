@@ -2,45 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 from core_harness import MS, CoreCluster, Server
+from support.core.steady_load import repeat_every
+from support.core.voter_changes import QUICK, propose, running_cluster, voters_of
 from support.sweeps import sweep
-from test_reconfiguration import QUICK, propose, running_cluster, voters_of
 
 from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.wire.messages import AppendAck, HeartbeatAck
 
 
-def repeat_every(cluster: CoreCluster, every_ms: int, what: Callable[[int], None]) -> None:
-    numbers = iter(range(1_000, 1_000_000))
-
-    def do() -> None:
-        what(next(numbers))
-        cluster.after(every_ms * MS, do)
-
-    do()
-
-
 def write_all_the_time(cluster: CoreCluster) -> None:
     def write(number: int) -> None:
         if cluster.leader is not None:
-            cluster.leader.submit(number)
-
-    repeat_every(cluster, 25, write)
-
-
-def write_as_clients_do(cluster: CoreCluster) -> None:
-    """Write continuously, except during a leadership transfer, when the client handler accepts no
-    commands.
-    """
-
-    def write(number: int) -> None:
-        role: Any = cluster.leader.node.role if cluster.leader is not None else None
-        if role is not None and not role.transferring:
             cluster.leader.submit(number)
 
     repeat_every(cluster, 25, write)

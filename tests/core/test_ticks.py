@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from core_harness import MS, CoreCluster, Server
 from core_harness_server import EPOCH_US
-from test_dissolution import is_over, meet
+from support.core.other_clusters import is_over, meet
 
 from distinv.core import events
 from distinv.entry import KIND_SINCE, Entry, EntryKind

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 from core_harness import MS, CoreCluster, Server, log_of
-from test_reconfiguration import QUICK, has_voters, running_cluster
+from support.core.voter_changes import QUICK, has_voters, running_cluster
 
 from distinv.core import events
 from distinv.core.protocols import Holdout, Protocols, ReportedVersion

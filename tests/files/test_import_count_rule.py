@@ -6,7 +6,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from support.counting_shop import SKUS, Shop, at
+from support.counting_shop import NINE, SKUS, TEN, Shop, at
 
 from distinv import Limits, Refused, calls
 from distinv.credentials import make_claims
@@ -14,9 +14,6 @@ from distinv.inventory.apply import timeline
 
 SHEET = "sku,on_hand,reason,occurred_at"
 RETURNS = "reference,sku,quantity,returned_quantity"
-
-
-NINE, TEN = at(9).isoformat(), at(10).isoformat()
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_import_orders import PLAIN, STATUS, Shop, counts
+from support.files.order_imports import PLAIN, STATUS, OrderImportStore, counts
 
 from distinv import ImportReport, calls
 from distinv.files.orders.ledger import order_key
@@ -17,12 +17,12 @@ AMENDED = ["order changed", "order changed by phone", "order changed; import sho
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    with Shop(tmp_path) as store:
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
         yield store
 
 
-def load(shop: Shop, kind: Any, *lines: str, **options: Any) -> ImportReport:
+def load(shop: OrderImportStore, kind: Any, *lines: str, **options: Any) -> ImportReport:
     path = shop.folder / "file.csv"
     path.write_text("\n".join(lines))
     return shop.import_file(path, kind=kind, **options)
@@ -30,7 +30,9 @@ def load(shop: Shop, kind: Any, *lines: str, **options: Any) -> ImportReport:
 
 @pytest.mark.parametrize("note", AMENDED)
 @pytest.mark.parametrize("way", ["returned", "correction", "orders", "receive"])
-def test_note_of_a_return_does_not_restock_it_twice(shop: Shop, note: str, way: str) -> None:
+def test_note_of_a_return_does_not_restock_it_twice(
+    shop: OrderImportStore, note: str, way: str
+) -> None:
     sale = shop.load(PLAIN, "7,A,5", import_id="shop")
     if way == "orders":
         counts(load(shop, way, f"{PLAIN},note", f"7,A,-2,{note}"))
@@ -42,12 +44,12 @@ def test_note_of_a_return_does_not_restock_it_twice(shop: Shop, note: str, way: 
 
 
 @pytest.mark.parametrize("note", ["order cancelled", "order cancelled; import shop"])
-def test_note_of_an_adjustment_does_not_cancel_an_order(shop: Shop, note: str) -> None:
+def test_note_of_an_adjustment_does_not_cancel_an_order(shop: OrderImportStore, note: str) -> None:
     shop.adjust({"B": -1}, reason="correction", reference="7", note=note)
     assert counts(shop.load(PLAIN, "7,A,5")) == (1, 0, 0)
 
 
-def test_note_of_a_delivery_does_not_make_it_a_cancellation(shop: Shop) -> None:
+def test_note_of_a_delivery_does_not_make_it_a_cancellation(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "7,A,5")
     shop.receive({"A": 2}, reason="correction", reference="7", note="import from China")
     shop.load(STATUS, "7,A,5,cancelled")
@@ -55,7 +57,9 @@ def test_note_of_a_delivery_does_not_make_it_a_cancellation(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("key", [None, "till:5"])
-def test_note_of_a_shared_sale_does_not_get_all_of_it_reversed(shop: Shop, key: str | None) -> None:
+def test_note_of_a_shared_sale_does_not_get_all_of_it_reversed(
+    shop: OrderImportStore, key: str | None
+) -> None:
     ships = [calls.ship({"A": 2}, reference=order, note="import duty paid") for order in "12"]
     shop.execute(ships, idempotency_key=key)
     shop.load(STATUS, "1,A,2,cancelled")
@@ -63,18 +67,18 @@ def test_note_of_a_shared_sale_does_not_get_all_of_it_reversed(shop: Shop, key: 
 
 
 @pytest.mark.parametrize("note", ["voucher (dated 2020-01-01)", "x" * 2_000], ids=["date", "long"])
-def test_note_does_not_hide_the_day_of_an_order(shop: Shop, note: str) -> None:
+def test_note_does_not_hide_the_day_of_an_order(shop: OrderImportStore, note: str) -> None:
     counts(load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-01,{note}"))
     assert load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-02,{note}").questions
 
 
-def test_note_does_not_give_an_order_a_day(shop: Shop) -> None:
+def test_note_does_not_give_an_order_a_day(shop: OrderImportStore) -> None:
     shop.ship({"A": 1}, reference="1", note="(dated 2020-01-01); import shop")
     load(shop, "orders", f"{PLAIN},note", "2,A,1,voucher (dated 2020-01-01)")
     assert counts(shop.load(f"{PLAIN},date", "1,A,1,2026-03-01 2,A,1,2026-03-01")) == (0, 2, 0)
 
 
-def test_reference_of_an_undo_does_not_make_a_delivery_new(shop: Shop) -> None:
+def test_reference_of_an_undo_does_not_make_a_delivery_new(shop: OrderImportStore) -> None:
     options = {"import_id": "monday", "after_undo": "all"}
     load(shop, "receive", "sku,quantity", "A,5", **options)
     shop.adjust({"B": -1}, reference="undo import monday")
@@ -83,13 +87,13 @@ def test_reference_of_an_undo_does_not_make_a_delivery_new(shop: Shop) -> None:
     assert counts(load(shop, "receive", "sku,quantity", "A,5", **options)) == (1, 0, 0)
 
 
-def test_reference_of_an_undo_does_not_make_an_order_new(shop: Shop) -> None:
+def test_reference_of_an_undo_does_not_make_an_order_new(shop: OrderImportStore) -> None:
     sale = shop.load(PLAIN, "7,A,5", import_id="shop")
     shop.reverse(sale.seq, reason="returned", reference="undo import shop")
     assert (counts(shop.load(PLAIN, "7,A,5")), shop.sold()) == ((0, 1, 0), [0, 0, 0])
 
 
-def test_note_does_not_add_a_stock_list_to_another_import(shop: Shop) -> None:
+def test_note_does_not_add_a_stock_list_to_another_import(shop: OrderImportStore) -> None:
     first = load(shop, "set", "sku,on_hand", "A,90").import_id
     second = load(shop, "set", "sku,on_hand,note", f"B,90,import {first}", "C,90,").import_id
     shop.undo_import(first)
@@ -99,19 +103,21 @@ def test_note_does_not_add_a_stock_list_to_another_import(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(("kind", "sku"), [("set", "B"), ("receive", "C")])
-def test_undo_keeps_a_correction_that_has_the_imports_note(shop: Shop, kind: str, sku: str) -> None:
+def test_undo_keeps_a_correction_that_has_the_imports_note(
+    shop: OrderImportStore, kind: str, sku: str
+) -> None:
     import_id = load(shop, kind, "sku,quantity", "A,90", "B,90").import_id
     shop.set_on_hand(sku, 70, force=True, note=f"import {import_id}")
     shop.undo_import(import_id)
     assert (shop.available("A"), shop.available(sku)) == (100, 70)
 
 
-def test_import_id_may_look_like_a_mark(shop: Shop) -> None:
+def test_import_id_may_look_like_a_mark(shop: OrderImportStore) -> None:
     shop.undo_import(shop.load(PLAIN, "7,A,5", import_id="a; import b").import_id)
     assert shop.sold() == [0, 0, 0]
 
 
-def test_marks_keep_their_released_format(shop: Shop) -> None:
+def test_marks_keep_their_released_format(shop: OrderImportStore) -> None:
     options = {"import_id": "x", "changed_orders": "update"}
     for rows in ("1,A,2,,1.3.26,gift", "1,A,3,paid,1.3.26,", "1,A,1,,, 2,A,1,void,,"):
         shop.load(f"{STATUS},date,note", rows, **options)
@@ -123,7 +129,7 @@ def test_marks_keep_their_released_format(shop: Shop) -> None:
     ]
 
 
-def test_unquoted_notes_of_a_released_import_are_replayed(shop: Shop) -> None:
+def test_unquoted_notes_of_a_released_import_are_replayed(shop: OrderImportStore) -> None:
     note = "order changed; import old"
     sale = shop.ship({"A": 5}, reference="7", note=note, idempotency_key=order_key("7"))
     shop.reverse(sale.seq, {"A": 2}, note=note, idempotency_key=order_key("7", [1]))
@@ -131,14 +137,14 @@ def test_unquoted_notes_of_a_released_import_are_replayed(shop: Shop) -> None:
     assert (counts(report), shop.sold()) == ((0, 2, 0), [3, 0, 0])
 
 
-def test_unquoted_day_in_a_released_imports_note_is_replayed(shop: Shop) -> None:
+def test_unquoted_day_in_a_released_imports_note_is_replayed(shop: OrderImportStore) -> None:
     note = "voucher (dated 2020-01-01)"
     shop.ship({"A": 5}, reference="7", note=f"{note}; import old", idempotency_key=order_key("7"))
     report = load(shop, "orders", f"{PLAIN},date,note", f"7,A,5,2026-03-01,{note}")
     assert counts(report) == (0, 1, 0)
 
 
-def test_undo_finds_an_order_that_a_count_has_partly_absorbed(shop: Shop) -> None:
+def test_undo_finds_an_order_that_a_count_has_partly_absorbed(shop: OrderImportStore) -> None:
     """The command's first effect is then the count's correction, which has no note."""
     shop.now.now_us += 3_600 * 10**6
     sold_at = datetime.fromtimestamp(shop.now.now_us // 10**6 - 1_800, UTC).isoformat()
@@ -150,7 +156,9 @@ def test_undo_finds_an_order_that_a_count_has_partly_absorbed(shop: Shop) -> Non
 
 
 @pytest.mark.parametrize("kind", ["receive", "orders"])
-def test_undo_keeps_sales_whose_keys_extend_the_imports_id(shop: Shop, kind: str) -> None:
+def test_undo_keeps_sales_whose_keys_extend_the_imports_id(
+    shop: OrderImportStore, kind: str
+) -> None:
     shop.ship({"B": 1}, note="gift wrap", idempotency_key="shop:1040")
     load(shop, kind, PLAIN, "7,A,5", import_id="shop")
     shop.ship({"B": 2}, note="gift wrap", idempotency_key="shop:1041")
@@ -160,7 +168,9 @@ def test_undo_keeps_sales_whose_keys_extend_the_imports_id(shop: Shop, kind: str
 
 @pytest.mark.parametrize("kind", ["receive", "adjust", "set", "orders"])
 @pytest.mark.parametrize("number", [0, 2, 7, 1041])
-def test_undo_keeps_receipts_whose_keys_extend_the_id(shop: Shop, kind: str, number: int) -> None:
+def test_undo_keeps_receipts_whose_keys_extend_the_id(
+    shop: OrderImportStore, kind: str, number: int
+) -> None:
     shop.receive({"B": 1}, note="by van", idempotency_key="shop:40")
     load(shop, kind, PLAIN, "7,A,5", import_id="shop")
     receipt = shop.receive({"B": 2}, note="by van", idempotency_key=f"shop:{number}")
@@ -170,7 +180,9 @@ def test_undo_keeps_receipts_whose_keys_extend_the_id(shop: Shop, kind: str, num
 
 
 @pytest.mark.parametrize("first_note", ["", "pallet"])
-def test_undo_takes_a_last_batch_whose_rows_have_notes(shop: Shop, first_note: str) -> None:
+def test_undo_takes_a_last_batch_whose_rows_have_notes(
+    shop: OrderImportStore, first_note: str
+) -> None:
     rows = [f"A,1,{first_note}"] * 500 + ["B,1,by van"]
     load(shop, "receive", "sku,quantity,note", *rows, import_id="shop")
     shop.undo_import("shop")
@@ -178,21 +190,25 @@ def test_undo_takes_a_last_batch_whose_rows_have_notes(shop: Shop, first_note: s
 
 
 @pytest.mark.parametrize("valid_rows", [0, 1])
-def test_undo_takes_a_batch_that_follows_skipped_rows(shop: Shop, valid_rows: int) -> None:
+def test_undo_takes_a_batch_that_follows_skipped_rows(
+    shop: OrderImportStore, valid_rows: int
+) -> None:
     rows = ["A,1,pallet"] * valid_rows + ["UNKNOWN,1,pallet"] * 1000 + ["B,1,pallet"]
     load(shop, "receive", "sku,quantity,note", *rows, import_id="shop", on_error="skip")
     notes = shop.undo_import("shop").notes
     assert (shop.sold(), len(notes)) == ([0, 0, 0], valid_rows)
 
 
-def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(shop: Shop) -> None:
+def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(
+    shop: OrderImportStore,
+) -> None:
     for number in 1, 2:
         shop.receive({"B": 1}, note="by van", idempotency_key=f"shop:{number}")
     shop.undo_import(shop.load(PLAIN, "7,A,5", import_id="shop").import_id)
     assert shop.sold() == [0, -2, 0]
 
 
-def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: Shop) -> None:
+def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: OrderImportStore) -> None:
     no_op = [calls.adjust({"A": units}, reason="split", note="import shop") for units in (1, -1)]
     shop.execute(no_op, idempotency_key="shop:1")
     shop.set_on_hand("B", 7, force=True, note="top shelf", idempotency_key="shop:2")

@@ -9,8 +9,15 @@ from random import Random
 from typing import Any
 
 import pytest
+from support.files.order_imports import (
+    PLAIN,
+    STATUS,
+    UNDERSTOOD,
+    WEEKS_US,
+    OrderImportStore,
+    counts,
+)
 from support.sweeps import sweep
-from test_import_orders import PLAIN, STATUS, UNDERSTOOD, WEEKS_US, Shop, counts
 
 from distinv import Layout, calls
 from distinv.inventory.protocol.commands import Archive
@@ -18,12 +25,12 @@ from distinv.inventory.protocol.history import fingerprint
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    with Shop(tmp_path) as store:
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
         yield store
 
 
-def archive(shop: Shop) -> None:
+def archive(shop: OrderImportStore) -> None:
     shop.receive({"C": 1})
     shop.now.now_us += WEEKS_US
     record = shop.machine.last_record(shop.seq)
@@ -42,7 +49,7 @@ class ModelOrder:
 
 
 @pytest.mark.parametrize("seed", sweep(sorted(range(25), key=lambda n: n % 4), default=7))
-def test_stock_follows_a_plain_model_of_orders(shop: Shop, seed: int) -> None:
+def test_stock_follows_a_plain_model_of_orders(shop: OrderImportStore, seed: int) -> None:
     """The seed also sets the time of archiving, so the default run takes every fourth seed."""
     random, is_archived = Random(seed), False
     orders = {str(number): ModelOrder(random.randint(2, 6)) for number in range(3)}
@@ -76,7 +83,9 @@ def test_stock_follows_a_plain_model_of_orders(shop: Shop, seed: int) -> None:
 
 @pytest.mark.parametrize("row", ["1,A,6,shipped", "1,A,6,returned"])
 @pytest.mark.parametrize("is_open", [True, False])
-def test_no_answer_books_a_partly_archived_order(shop: Shop, row: str, is_open: bool) -> None:
+def test_no_answer_books_a_partly_archived_order(
+    shop: OrderImportStore, row: str, is_open: bool
+) -> None:
     order = shop.reserve({"A": 6}, commit=True, reference="1")
     shop.fulfill(order, {"A": 5})
     archive(shop)
@@ -87,21 +96,21 @@ def test_no_answer_books_a_partly_archived_order(shop: Shop, row: str, is_open: 
 
 
 @pytest.mark.parametrize("row", ["1,A,2,returned", "1,A,0,cancelled", "1-R,A,-1,"])
-def test_return_of_an_archived_order_is_asked_about(shop: Shop, row: str) -> None:
+def test_return_of_an_archived_order_is_asked_about(shop: OrderImportStore, row: str) -> None:
     shop.load(PLAIN, "1,A,2")
     archive(shop)
     assert counts(shop.load(STATUS, row, archived_orders="skip")) == (0, 0, 1)
     assert [each.kind for each in shop.load(STATUS, row).questions] == ["archived_order"]
 
 
-def test_update_is_refused_while_other_goods_are_reserved(shop: Shop) -> None:
+def test_update_is_refused_while_other_goods_are_reserved(shop: OrderImportStore) -> None:
     shop.reserve({"A": 3}, reference="1")
     assert (
         "amend or release" in shop.load(PLAIN, "1,B,3", changed_orders="update").errors[0].message
     )
 
 
-def test_receipt_of_another_day_is_no_repetition(shop: Shop) -> None:
+def test_receipt_of_another_day_is_no_repetition(shop: OrderImportStore) -> None:
     headings = "Receipt,Date,SKU,Qty"
     shop.load(headings, "1,2026-02-03,A,1")
     for same in ("2026-02-03_10:15", "3.2.26", ""):
@@ -112,7 +121,9 @@ def test_receipt_of_another_day_is_no_repetition(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("case", UNDERSTOOD.values(), ids=UNDERSTOOD)
-def test_layout_has_the_words_of_its_file(shop: Shop, case: tuple[str, str, list[int]]) -> None:
+def test_layout_has_the_words_of_its_file(
+    shop: OrderImportStore, case: tuple[str, str, list[int]]
+) -> None:
     headings, rows, sold = case
     layout = shop.load(headings, rows, dry_run=True).layout
     assert layout is not None
@@ -120,14 +131,14 @@ def test_layout_has_the_words_of_its_file(shop: Shop, case: tuple[str, str, list
     assert shop.sold() == sold
 
 
-def test_layout_reads_known_words_and_asks_about_others(shop: Shop) -> None:
+def test_layout_reads_known_words_and_asks_about_others(shop: OrderImportStore) -> None:
     layout = shop.load(STATUS, "1,A,2,paid").layout
     assert counts(shop.load(STATUS, "1,A,2,wc-cancelled", layout=layout)) == (1, 0, 0)
     assert counts(shop.load(STATUS, "2,A,1,betald", layout=layout)) == (1, 0, 0)
     assert shop.load(STATUS, "3,A,1,parked", layout=layout).questions[0].subject == "parked"
 
 
-def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
+def test_two_dates_do_not_stop_an_import(shop: OrderImportStore) -> None:
     assert counts(shop.load(f"{PLAIN},Date,Date", "1,A,2,2026-03-01,2026-03-02")) == (1, 0, 0)
 
 
@@ -143,7 +154,7 @@ def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
     ],
 )
 def test_order_may_change_its_date(
-    shop: Shop, heading: str, number: int, status: str, is_same: bool
+    shop: OrderImportStore, heading: str, number: int, status: str, is_same: bool
 ) -> None:
     headings = f"{heading},Date,SKU,Qty,Status"
     shop.load(headings, f"{number},2026-03-01,A,1,paid")
@@ -163,7 +174,9 @@ def test_order_may_change_its_date(
         ("9,A,-1,", 3),
     ],
 )
-def test_order_after_an_archive_can_be_taken_back(shop: Shop, rows: str, sold: int) -> None:
+def test_order_after_an_archive_can_be_taken_back(
+    shop: OrderImportStore, rows: str, sold: int
+) -> None:
     archive(shop)
     shop.receive({"C": 1})
     shop.now.now_us += 91 * 86_400 * 10**6
@@ -174,7 +187,7 @@ def test_order_after_an_archive_can_be_taken_back(shop: Shop, rows: str, sold: i
         assert shop.sold()[:2] == [sold, 0]
 
 
-def test_answer_new_does_not_drop_a_returned_order(shop: Shop) -> None:
+def test_answer_new_does_not_drop_a_returned_order(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     archive(shop)
     rows = "1,A,2,returned 2,B,1,paid"
@@ -187,26 +200,26 @@ def test_answer_new_does_not_drop_a_returned_order(shop: Shop) -> None:
     assert shop.sold()[:2] == [0, 2]
 
 
-def test_orders_of_one_command_can_be_cancelled_in_turn(shop: Shop) -> None:
+def test_orders_of_one_command_can_be_cancelled_in_turn(shop: OrderImportStore) -> None:
     shop.execute([calls.ship({"A": 2}, reference="1"), calls.ship({"A": 3}, reference="2")])
     for row, sold in (("2,A,3,cancelled", 2), ("1,A,2,cancelled", 0)):
         assert (shop.load(STATUS, row).errors, shop.sold()[0]) == ((), sold)
 
 
-def test_return_that_is_undone_after_its_sale_is_not_sold_again(shop: Shop) -> None:
+def test_return_that_is_undone_after_its_sale_is_not_sold_again(shop: OrderImportStore) -> None:
     for report in [shop.load(PLAIN, "1,A,3"), shop.load(PLAIN, "1,A,-1")]:
         shop.undo_import(report.import_id)
     counts(shop.load(PLAIN, "1,A,3", changed_orders="update"))
     assert shop.sold()[0] == 3
 
 
-def test_total_of_a_grown_order_includes_a_separate_return(shop: Shop) -> None:
+def test_total_of_a_grown_order_includes_a_separate_return(shop: OrderImportStore) -> None:
     for row in ("1,A,2,", "1-R,A,-1,", "1,A,3,1"):
         counts(shop.load(f"{PLAIN},returned_quantity", row, changed_orders="update"))
     assert shop.sold()[0] == 2
 
 
-def test_parcel_is_not_taken_for_a_repeated_sale(shop: Shop) -> None:
+def test_parcel_is_not_taken_for_a_repeated_sale(shop: OrderImportStore) -> None:
     order = shop.reserve({"A": 2}, commit=True, reference="1")
     for _ in range(2):
         shop.fulfill(order, {"A": 1})
@@ -214,14 +227,16 @@ def test_parcel_is_not_taken_for_a_repeated_sale(shop: Shop) -> None:
     assert shop.sold()[0] == 1
 
 
-def test_total_of_a_reinstated_order_includes_a_separate_return(shop: Shop) -> None:
+def test_total_of_a_reinstated_order_includes_a_separate_return(shop: OrderImportStore) -> None:
     for row in ("1,A,3,paid,", "1-R,A,-1,,", "1,A,3,cancelled,1", "1,A,3,paid,1"):
         counts(shop.load(f"{STATUS},returned_quantity", row, changed_orders="update"))
     assert shop.sold()[0] == 2
 
 
 @pytest.mark.parametrize(("heading", "asked"), [("Päivä", 1), ("Sold on", 1), ("Exported", 0)])
-def test_day_of_a_receipt_is_found_under_any_heading(shop: Shop, heading: str, asked: int) -> None:
+def test_day_of_a_receipt_is_found_under_any_heading(
+    shop: OrderImportStore, heading: str, asked: int
+) -> None:
     headings = f"Receipt,{heading},SKU,Qty"
     layout = shop.load(headings, "1,1.3.2026,A,1").layout
     for given in (None, layout):
@@ -230,7 +245,9 @@ def test_day_of_a_receipt_is_found_under_any_heading(shop: Shop, heading: str, a
 
 @pytest.mark.parametrize("rows", ["1,A,0,cancelled", "1,A,1,paid", "1,A,2,paid 1,B,4,cancelled"])
 @pytest.mark.parametrize("key", [None, "order-1:2"])
-def test_parcel_that_may_be_archived_is_asked_about(shop: Shop, rows: str, key: str | None) -> None:
+def test_parcel_that_may_be_archived_is_asked_about(
+    shop: OrderImportStore, rows: str, key: str | None
+) -> None:
     shop.ship({"A": 5, "B": 4}, reference="1")
     archive(shop)
     shop.ship({"A": 2}, reference="1", note="second parcel", idempotency_key=key)
@@ -252,7 +269,7 @@ def test_parcel_that_may_be_archived_is_asked_about(shop: Shop, rows: str, key: 
         ("Receipt,Date", "1,2026-03-0{day},A,-1,"),
     ],
 )
-def test_reused_number_is_asked_about(shop: Shop, headings: str, rows: str) -> None:
+def test_reused_number_is_asked_about(shop: OrderImportStore, headings: str, rows: str) -> None:
     headings += ",SKU,Qty,Status"
     first, second = rows.format(day=1, status="paid"), rows.format(day=2, status="cancelled")
     layout = shop.load(headings, first, unmatched_returns="receive").layout
@@ -264,13 +281,13 @@ def test_reused_number_is_asked_about(shop: Shop, headings: str, rows: str) -> N
 
 
 @pytest.mark.parametrize(("date", "back"), [("1_Mar_2026", 0), ("#N/A", 0), ("2026-03-09", 1)])
-def test_date_does_not_stop_a_later_export(shop: Shop, date: str, back: int) -> None:
+def test_date_does_not_stop_a_later_export(shop: OrderImportStore, date: str, back: int) -> None:
     headings = f"{PLAIN},Date,returned_quantity"
     shop.load(headings, "1,A,2,2026-03-01,0")
     counts(shop.load(headings, f"1,A,2,{date},{back}"))
     assert shop.sold()[0] == 2 - back
 
 
-def test_statuses_under_the_same_heading_both_count(shop: Shop) -> None:
+def test_statuses_under_the_same_heading_both_count(shop: OrderImportStore) -> None:
     counts(shop.load(f"{PLAIN},Status,Status", "1,A,2,cancelled,paid 2,B,1,shipped,paid"))
     assert shop.sold() == [0, 1, 0]

@@ -7,7 +7,7 @@ from itertools import permutations
 from pathlib import Path
 
 import pytest
-from test_import_orders import PLAIN, STATUS, WEEKS_US, Shop, counts
+from support.files.order_imports import PLAIN, STATUS, WEEKS_US, OrderImportStore, counts
 
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
@@ -20,8 +20,8 @@ SHOPIFY = (
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    with Shop(tmp_path) as store:
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
         yield store
 
 
@@ -47,7 +47,7 @@ def test_item_under_several_statuses_is_asked_about(
 ) -> None:
     headings, rows, *results = case
     for at, sold in enumerate(results):
-        with Shop(tmp_path) as shop:
+        with OrderImportStore(tmp_path) as shop:
             (question,) = shop.load(headings, rows).questions
             assert (question.kind, shop.sold()) == ("repeated_line", [0, 0, 0])
             for each in (rows, " ".join(rows.split()[::-1])):
@@ -55,13 +55,13 @@ def test_item_under_several_statuses_is_asked_about(
                 assert shop.sold()[:2] == sold
 
 
-def test_repeated_item_needs_no_answer_if_the_file_cannot_be_a_log(shop: Shop) -> None:
+def test_repeated_item_needs_no_answer_if_the_file_cannot_be_a_log(shop: OrderImportStore) -> None:
     counts(shop.load(STATUS, "1,A,2,paid 1,A,2,paid 1,A,1, 1,B,1,paid 2,B,1,paid 2,C,1,sent"))
     counts(shop.load(SHOPIFY, "#3,paid,partial,1,C,pending #3,,,1,C,fulfilled"))
     assert shop.sold() == [5, 2, 3]
 
 
-def test_log_does_not_choose_between_locations(shop: Shop) -> None:
+def test_log_does_not_choose_between_locations(shop: OrderImportStore) -> None:
     shop.put_location("back")
     report = shop.load(
         f"{STATUS},location", "1,A,2,paid,main 1,A,2,sent,back", repeated_lines="once"
@@ -69,7 +69,7 @@ def test_log_does_not_choose_between_locations(shop: Shop) -> None:
     assert [each.options for each in report.questions[0].answers] == [{"repeated_lines": "add"}]
 
 
-def test_cancellation_in_a_log_is_taken_back_once(shop: Shop) -> None:
+def test_cancellation_in_a_log_is_taken_back_once(shop: OrderImportStore) -> None:
     rows = "1,A,3,paid 1,A,3,sent 1,A,1,cancelled 1,A,1,void"
     options = {"repeated_lines": "once", "statuses": {"cancelled": "return", "void": "return"}}
     assert shop.load(STATUS, rows, repeated_lines="once").questions[0].kind == "status"
@@ -83,7 +83,7 @@ def test_cancellation_in_a_log_is_taken_back_once(shop: Shop) -> None:
     [(STATUS, "1-R,A,-1,cancelled"), (f"{PLAIN},cancelled", "1,A,-1,yes")],
 )
 def test_cancelled_negative_line_is_asked_about(
-    shop: Shop, headings: str, row: str, choice: int, sold: int
+    shop: OrderImportStore, headings: str, row: str, choice: int, sold: int
 ) -> None:
     shop.load(PLAIN, "1,A,3 2,B,1")
     rows = f"{row} 2,B,1,{row.split(',')[-1]}"
@@ -103,7 +103,7 @@ def test_cancelled_negative_line_is_asked_about(
     ],
 )
 def test_negative_line_with_only_one_reading_needs_no_answer(
-    shop: Shop, rows: str, sold: int
+    shop: OrderImportStore, rows: str, sold: int
 ) -> None:
     shop.load(PLAIN, "1,A,3")
     for _ in range(2):
@@ -111,7 +111,7 @@ def test_negative_line_with_only_one_reading_needs_no_answer(
         assert shop.sold()[0] == sold
 
 
-def test_booked_return_that_has_been_cancelled_since_is_asked_about(shop: Shop) -> None:
+def test_booked_return_that_has_been_cancelled_since_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(STATUS, "1,A,3,sale 1-R,A,1,return")
     headings, rows = f"{STATUS},cancelled", "1-R,A,1,return,yes 2-R,A,1,return,yes"
     report = shop.load(headings, rows)
@@ -120,7 +120,9 @@ def test_booked_return_that_has_been_cancelled_since_is_asked_about(shop: Shop) 
 
 
 @pytest.mark.parametrize("row", ["1,A,2,cancelled", "1,A,0,void", "1,,,void", "1,A,2,returned"])
-def test_order_that_was_first_seen_as_cancelled_is_not_sold_unasked(shop: Shop, row: str) -> None:
+def test_order_that_was_first_seen_as_cancelled_is_not_sold_unasked(
+    shop: OrderImportStore, row: str
+) -> None:
     headings = "Order,SKU,Qty,Status"
     assert counts(shop.load(headings, f"{row} 2,B,1,paid")) == (1, 0, 1)
     shop.now.now_us += WEEKS_US
@@ -135,14 +137,16 @@ def test_order_that_was_first_seen_as_cancelled_is_not_sold_unasked(shop: Shop, 
 
 
 @pytest.mark.parametrize("files", [*permutations(["1,A,2,paid", "1,A,2,sent", "1,A,2,void"])])
-def test_exports_can_be_imported_in_any_order(shop: Shop, files: tuple[str, ...]) -> None:
+def test_exports_can_be_imported_in_any_order(
+    shop: OrderImportStore, files: tuple[str, ...]
+) -> None:
     for rows in files:
         counts(shop.load(STATUS, rows, changed_orders="skip"))
     assert shop.sold() == [0, 0, 0]
 
 
 @pytest.mark.parametrize("more", ["", "2,B,1,paid"])
-def test_undo_forgets_a_cancellation(shop: Shop, more: str) -> None:
+def test_undo_forgets_a_cancellation(shop: OrderImportStore, more: str) -> None:
     for _ in range(2):
         report = shop.load(STATUS, f"1,A,2,cancelled {more}")
         assert shop.load(STATUS, "1,A,2,paid").questions
@@ -151,20 +155,24 @@ def test_undo_forgets_a_cancellation(shop: Shop, more: str) -> None:
 
 
 @pytest.mark.parametrize("reference", ["1", "1-R"])
-def test_undo_forgets_a_sale_that_the_same_file_returned(shop: Shop, reference: str) -> None:
+def test_undo_forgets_a_sale_that_the_same_file_returned(
+    shop: OrderImportStore, reference: str
+) -> None:
     rows = f"1,A,2 {reference},A,-2"
     shop.undo_import(shop.load(PLAIN, rows).import_id)
     assert (counts(shop.load(PLAIN, "1,A,2")), shop.sold()[0]) == ((1, 0, 0), 2)
     assert (counts(shop.load(PLAIN, rows)), shop.sold()[0]) == ((1, 1, 0), 0)
 
 
-def test_cancelled_line_that_is_answered_as_a_return_ignores_a_returned_0(shop: Shop) -> None:
+def test_cancelled_line_that_is_answered_as_a_return_ignores_a_returned_0(
+    shop: OrderImportStore,
+) -> None:
     headings, rows = f"{STATUS},returned_quantity", "1,A,2,paid,0 1,A,2,cancelled,0"
     subtract = shop.load(headings, rows).questions[0].answers[0]
     assert (shop.load(headings, rows, **subtract.options).errors, shop.sold()[0]) == ((), 0)
 
 
-def test_returned_units_do_not_hide_a_changed_quantity(shop: Shop) -> None:
+def test_returned_units_do_not_hide_a_changed_quantity(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,5 1,A,-2")
     assert counts(shop.load(PLAIN, "1,A,3")) == (0, 1, 0)
     assert shop.load(PLAIN, "1,A,4 1,A,-2").questions[0].kind == "changed_order"
@@ -172,14 +180,14 @@ def test_returned_units_do_not_hide_a_changed_quantity(shop: Shop) -> None:
     assert shop.sold()[0] == 2
 
 
-def test_report_notes_cancellations_that_a_till_may_not_record(shop: Shop) -> None:
+def test_report_notes_cancellations_that_a_till_may_not_record(shop: OrderImportStore) -> None:
     backend_of(shop).claims = make_claims("kim", "till")
     report = shop.load(STATUS, "1,A,2,cancelled 2,B,1,paid")
     assert counts(report) == (1, 0, 1)
     assert any("an older export would sell them" in note for note in report.notes)
 
 
-def test_orders_that_shared_an_undo_keep_their_own_returns(shop: Shop) -> None:
+def test_orders_that_shared_an_undo_keep_their_own_returns(shop: OrderImportStore) -> None:
     headings = f"{STATUS},returned_quantity"
     shop.load(PLAIN, "1,A,4 2,A,3")
     for _ in range(2):
@@ -189,7 +197,7 @@ def test_orders_that_shared_an_undo_keep_their_own_returns(shop: Shop) -> None:
     assert shop.sold()[0] == 1
 
 
-def test_total_includes_a_return_that_replaced_an_undone_one(shop: Shop) -> None:
+def test_total_includes_a_return_that_replaced_an_undone_one(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,4")
     shop.undo_import(shop.load(PLAIN, "1-R1,A,-1").import_id)
     shop.load(PLAIN, "1-R2,A,-1")
@@ -201,7 +209,9 @@ def test_total_includes_a_return_that_replaced_an_undone_one(shop: Shop) -> None
     ("cancelled", "left"),
     [("1,A,3,void, 1,B,1,void,", [0, 0, 0]), ("1,A,3,paid,1 1,B,1,paid,", [2, 1, 0])],
 )
-def test_reinstated_order_is_asked_about(shop: Shop, cancelled: str, left: list[int]) -> None:
+def test_reinstated_order_is_asked_about(
+    shop: OrderImportStore, cancelled: str, left: list[int]
+) -> None:
     headings, paid = f"{STATUS},cancelled_quantity", "1,A,3,paid, 1,B,1,paid,"
     shop.load(headings, paid)
     for _ in range(2):
@@ -216,7 +226,7 @@ def test_reinstated_order_is_asked_about(shop: Shop, cancelled: str, left: list[
         assert shop.sold() == [2, 1, 0]
 
 
-def test_undo_cancels_a_reinstated_order_again(shop: Shop) -> None:
+def test_undo_cancels_a_reinstated_order_again(shop: OrderImportStore) -> None:
     shop.load(STATUS, "1,A,2,paid")
     shop.load(STATUS, "1,A,2,void")
     for _ in range(2):
@@ -226,7 +236,7 @@ def test_undo_cancels_a_reinstated_order_again(shop: Shop) -> None:
         assert (len(shop.load(STATUS, "1,A,2,paid").questions), shop.sold()[0]) == (1, 0)
 
 
-def test_record_of_a_cancellation_creates_no_level(shop: Shop) -> None:
+def test_record_of_a_cancellation_creates_no_level(shop: OrderImportStore) -> None:
     shop.put_location("back")
     shop.put_item("D")
     shop.receive({"D": 1}, location="back")
@@ -238,7 +248,7 @@ def test_record_of_a_cancellation_creates_no_level(shop: Shop) -> None:
 
 
 def test_old_servers_reject_a_partial_return_after_a_lost_reply_too(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch
+    shop: OrderImportStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def end(*_: object) -> None:
         raise OutcomeUnknown("no reply") from VersionMismatch("too old")

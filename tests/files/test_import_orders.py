@@ -10,10 +10,18 @@ from random import Random
 from typing import Any
 
 import pytest
-from support.checked_store import Clock, intercept
+from support.checked_store import intercept
+from support.files.order_imports import (
+    PLAIN,
+    STATUS,
+    UNDERSTOOD,
+    WEEKS_US,
+    OrderImportStore,
+    counts,
+)
 from support.sweeps import sweep
 
-from distinv import ImportReport, InventoryStore, StatusCount, calls
+from distinv import StatusCount, calls
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest
@@ -21,87 +29,21 @@ from distinv.files.orders import ledger as order_ledger
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 
-PLAIN = "reference,sku,quantity"
-STATUS = f"{PLAIN},status"
-WEEKS_US = 14 * 86_400 * 10**6
-
-
-class Shop(InventoryStore):
-    """A store with 100 each of A, B and C."""
-
-    def __init__(self, folder: Path) -> None:
-        self.now, self.folder = Clock(), folder
-        super().__init__(clock=self.now)
-        self.execute([calls.put_item(sku) for sku in "ABC"])
-        self.receive(dict.fromkeys("ABC", 100))
-
-    def load(self, headings: str, rows: str, **options: Any) -> ImportReport:
-        """Import rows that are separated by spaces. An underscore in a row stands for a space."""
-        path = self.folder / "orders.csv"
-        path.write_text("\n".join([headings, *[at.replace("_", " ") for at in rows.split()]]))
-        report = self.import_file(path, kind="orders", **options)
-        if not report.errors and not report.dry_run:
-            assert report.lines == report.applied + report.replayed + report.without_effect
-        return report
-
-    def sold(self) -> list[int]:
-        return [100 - self.level(sku).on_hand for sku in "ABC"]
-
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    with Shop(tmp_path) as store:
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
         yield store
         assert store.machine.problems() == []
 
 
-def counts(report: ImportReport) -> tuple[int, int, int]:
-    assert report.errors == ()
-    return report.applied, report.replayed, report.without_effect
-
-
 # --- statuses ---------------------------------------------------------------------------------
-
-UNDERSTOOD = {
-    "flags": (f"{PLAIN},cancelled", "1,A,2,no 2,B,3,yes 3,C,1,0000-00-00", [2, 0, 1]),
-    "database flags": (f"{PLAIN},cancelled", "1,A,2,f 2,B,3,t", [2, 0, 0]),
-    "split line": (STATUS, "1,A,2,shipped 1,A,1,cancelled", [2, 0, 0]),
-    "return and status": (STATUS, "1-R,A,-3, 1,A,3,returned", [0, 0, 0]),
-    "return and total": (f"{PLAIN},returned_quantity", "1-R,A,-1, 1,A,3,1", [2, 0, 0]),
-    "unsold": (STATUS, "1,A,2,wc-completed 2,B,3,Fehlgeschlagen 3,C,1,draft", [2, 0, 0]),
-    "one cancelled line": (STATUS, "1,A,2,Cancelled 1,B,3,Shipped", [0, 3, 0]),
-    "cancelled refund": (f"{STATUS},cancelled", "1,A,2,refunded,2026-03-02 1,B,1,,", [0, 0, 0]),
-    "status in the last line": (f"{PLAIN},Order Status", "1,A,2, 1,B,1,cancelled", [0, 0, 0]),
-    "status of a line": (f"{PLAIN},Line Status", "1,A,2, 1,B,1,cancelled", [2, 0, 0]),
-    "Shopify": (
-        "Name,Financial Status,Fulfillment Status,Lineitem quantity,Lineitem sku,"
-        "Lineitem fulfillment status,Cancelled at",
-        "#1,paid,unfulfilled,2,A,pending, #1,,,1,B,pending, #2,refunded,restocked,1,C,pending, "
-        "#2,,,1,A,pending, #3,refunded,unfulfilled,1,C,pending,2026-03-02_10:00:00_+0100",
-        [2, 1, 0],
-    ),
-    "status once per order": (STATUS, "1,A,2,void 1,B,1, 2,B,4,paid 2,C,1,", [0, 4, 1]),
-    "status above": (STATUS, "1,A,2,cancelled ,B,1, 2,C,1,", [0, 0, 1]),
-    "status in a line of its own": ("Order,SKU,Qty,Status", "1,,,void 1,A,2, 2,C,1,", [0, 0, 1]),
-    "errors in a cancelled order": (STATUS, "1,X,2,cancelled 1,A,x,cancelled", [0, 0, 0]),
-    "totals": (STATUS, "1,A,2,paid 1,Total,,paid 2,B,3,cancelled Total,,5,", [2, 0, 0]),
-    "total of the sold lines": (STATUS, "2,B,3,void 1,A,2, 3,A,1, ,Total,3,", [3, 0, 0]),
-    "sum without a label": (PLAIN, "1,A,2 2,B,3 ,,5", [2, 3, 0]),
-    "charges": (STATUS, "1,A,2, 1,Versandkosten,1, 1,DHL,1,shipping", [2, 0, 0]),
-    "negative line": (PLAIN, "1,A,-1 1,A,3", [2, 0, 0]),
-    "return line": (STATUS, "1-R,A,1,Return 1,A,3,Sale", [2, 0, 0]),
-    "named sale": (f"{PLAIN},sale_reference", "9,A,(1),1 1,A,3,", [2, 0, 0]),
-    "returned order": (STATUS, "1,A,3,returned", [0, 0, 0]),
-    "quantities": (
-        f"{STATUS},returned_quantity,cancelled_quantity",
-        "1,A,5,partially_refunded,1,2 1,B,1,partially_refunded,0,0",
-        [2, 1, 0],
-    ),
-}
 
 
 @pytest.mark.parametrize("case", UNDERSTOOD.values(), ids=UNDERSTOOD)
-def test_statuses_decide_what_is_sold(shop: Shop, case: tuple[str, str, list[int]]) -> None:
+def test_statuses_decide_what_is_sold(
+    shop: OrderImportStore, case: tuple[str, str, list[int]]
+) -> None:
     headings, rows, sold = case
     assert (shop.load(headings, rows).errors, shop.sold()) == ((), sold)
     seq = shop.seq
@@ -127,17 +69,17 @@ ASKED = {
 @pytest.mark.parametrize("case", ASKED.values(), ids=ASKED)
 def test_unclear_status_is_asked_about(tmp_path: Path, case: tuple[str, str, list[Any]]) -> None:
     rows, status, results = case
-    with Shop(tmp_path) as shop:
+    with OrderImportStore(tmp_path) as shop:
         (question,) = shop.load(STATUS, f"{rows} 2,C,1,paid").questions
         assert (question.kind, question.subject, shop.sold()) == ("status", status, [0, 0, 0])
     for answer, sold in zip(question.answers, results, strict=True):
-        with Shop(tmp_path) as shop:
+        with OrderImportStore(tmp_path) as shop:
             asked = [each.kind for each in shop.load(STATUS, rows, **answer.options).questions]
             assert asked == (["unmatched_return"] if sold is None else [])
             assert shop.sold()[0] == (sold or 0)
 
 
-def test_answer_applies_only_to_the_column_in_question(shop: Shop) -> None:
+def test_answer_applies_only_to_the_column_in_question(shop: OrderImportStore) -> None:
     headings, rows = f"{PLAIN},Payment,Dispatch", "1,A,1,paid,pending 2,B,1,pending,pending"
     columns = {"Payment": "status", "Dispatch": "status"}
     (question,) = shop.load(headings, rows, columns=columns).questions
@@ -145,14 +87,14 @@ def test_answer_applies_only_to_the_column_in_question(shop: Shop) -> None:
     assert (question.subject, shop.sold()) == ("Payment: pending", [1, 0, 0])
 
 
-def test_own_word_for_a_returned_order_adds_no_stock(shop: Shop) -> None:
+def test_own_word_for_a_returned_order_adds_no_stock(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2 4,C,3")
     rows = "1,A,2,RTO 2,B,1,RTO 3,B,4,delivered 4-R,C,1,RTO"
     counts(shop.load(STATUS, rows, statuses={"RTO": "return"}, unmatched_returns="receive"))
     assert shop.sold() == [0, 4, 2]
 
 
-def test_report_counts_the_statuses(shop: Shop) -> None:
+def test_report_counts_the_statuses(shop: OrderImportStore) -> None:
     report = shop.load(STATUS, "1,A,1,paid 1,B,1, 2,A,1,zzz 3,A,1,void", dry_run=True)
     assert report.statuses == (
         StatusCount("paid", 2, "sold"),
@@ -161,7 +103,7 @@ def test_report_counts_the_statuses(shop: Shop) -> None:
     )
 
 
-def test_line_that_may_have_lost_its_sku_is_not_a_total(shop: Shop) -> None:
+def test_line_that_may_have_lost_its_sku_is_not_a_total(shop: OrderImportStore) -> None:
     assert shop.load(PLAIN, "1,A,2 ,,3").errors
     assert shop.load(PLAIN, "1,A,2 1,Total_Care,3").errors
     assert shop.load(STATUS, "1,A,2,shipping").questions[0].subject == "shipping"
@@ -171,7 +113,7 @@ def test_line_that_may_have_lost_its_sku_is_not_a_total(shop: Shop) -> None:
     "options",
     [{"statuses": {"x": "in"}}, {"changed_orders": "yes"}, {"reference_prefix": "x" * 101}],
 )
-def test_invalid_options_are_rejected(shop: Shop, options: Any) -> None:
+def test_invalid_options_are_rejected(shop: OrderImportStore, options: Any) -> None:
     with pytest.raises(InvalidRequest, match="must"):
         shop.load(PLAIN, "1,A,1", **options)
 
@@ -189,7 +131,7 @@ def test_result_does_not_depend_on_the_order_of_rows(tmp_path: Path, seed: int) 
     results = []
     for _ in range(3):
         random.shuffle(rows)
-        with Shop(tmp_path) as shop:
+        with OrderImportStore(tmp_path) as shop:
             shop.load(PLAIN, "1,A,3")
             report = shop.load(f"{STATUS},cancelled", " ".join(rows), on_error="skip")
             rejected = sorted([rows[error.line - 2] for error in report.errors])
@@ -203,7 +145,7 @@ def test_result_does_not_depend_on_the_order_of_rows(tmp_path: Path, seed: int) 
 
 @pytest.mark.parametrize("lookups_per_page", [1, 1_000], ids=["scan", "lookups"])
 def test_overlapping_export_sells_only_the_new_orders(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch, lookups_per_page: int
+    shop: OrderImportStore, monkeypatch: pytest.MonkeyPatch, lookups_per_page: int
 ) -> None:
     monkeypatch.setattr(order_ledger, "LOOKUPS_PER_PAGE", lookups_per_page)
     shop.load(PLAIN, "1,A,60 1,B,1")
@@ -216,7 +158,7 @@ def test_overlapping_export_sells_only_the_new_orders(
     assert shop.sold() == [60, 1, 0]
 
 
-def test_many_orders_are_compared_with_few_queries(shop: Shop) -> None:
+def test_many_orders_are_compared_with_few_queries(shop: OrderImportStore) -> None:
     rows = " ".join([f"{number},{'ABC'[number % 3]},1" for number in range(200)])
     shop.load(PLAIN, rows)
     queries = []
@@ -225,7 +167,7 @@ def test_many_orders_are_compared_with_few_queries(shop: Shop) -> None:
     assert len(queries) < 20
 
 
-def test_order_sold_by_another_program_is_replayed(shop: Shop) -> None:
+def test_order_sold_by_another_program_is_replayed(shop: OrderImportStore) -> None:
     shop.put_location("back")
     shop.receive({"A": 5}, location="back", reference="2")
     shop.ship({"A": 2}, location="back", reference="1")
@@ -236,13 +178,13 @@ def test_order_sold_by_another_program_is_replayed(shop: Shop) -> None:
     assert "open reservation" in shop.load(PLAIN, "3,C,1").errors[0].message
 
 
-def test_cancellation_takes_back_only_its_part_of_a_shared_command(shop: Shop) -> None:
+def test_cancellation_takes_back_only_its_part_of_a_shared_command(shop: OrderImportStore) -> None:
     shop.execute([calls.ship({"A": 2}, reference="1"), calls.ship({"A": 3}, reference="2")])
     shop.load(STATUS, "1,A,2,cancelled")
     assert shop.sold() == [3, 0, 0]
 
 
-def test_order_that_an_earlier_release_sold_twice_is_replayed(shop: Shop) -> None:
+def test_order_that_an_earlier_release_sold_twice_is_replayed(shop: OrderImportStore) -> None:
     for import_id in "xy":
         shop.ship({"A": 2}, reference="1", note="gift", idempotency_key=f"{import_id}:1")
     assert counts(shop.load(PLAIN, "1,A,2")) == (0, 1, 0)
@@ -251,14 +193,14 @@ def test_order_that_an_earlier_release_sold_twice_is_replayed(shop: Shop) -> Non
     assert (counts(shop.load(PLAIN, "1,A,2")), shop.sold()) == ((1, 0, 0), [2, 0, 0])
 
 
-def test_replayed_order_may_name_a_deleted_item(shop: Shop) -> None:
+def test_replayed_order_may_name_a_deleted_item(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,100")
     shop.delete_item("A")
     assert counts(shop.load(PLAIN, "1,A,100 2,B,1")) == (1, 1, 0)
 
 
 @pytest.mark.parametrize(("choice", "sold"), [(0, [3, 2, 0]), (1, [1, 0, 4]), (2, [4, 2, 4])])
-def test_changed_order_is_asked_about(shop: Shop, choice: int, sold: list[int]) -> None:
+def test_changed_order_is_asked_about(shop: OrderImportStore, choice: int, sold: list[int]) -> None:
     shop.load(PLAIN, "1,A,3 1,B,2")
     (question,) = shop.load(PLAIN, "1,A,1 1,C,4").questions
     assert "already booked with other lines (3 of 'A', 2 of 'B')" in question.text
@@ -267,7 +209,7 @@ def test_changed_order_is_asked_about(shop: Shop, choice: int, sold: list[int]) 
         assert shop.sold() == sold
 
 
-def test_updated_order_is_replayed_and_can_change_again(shop: Shop) -> None:
+def test_updated_order_is_replayed_and_can_change_again(shop: OrderImportStore) -> None:
     for quantity in (3, 1, 4):
         last = shop.load(PLAIN, f"1,A,{quantity}", changed_orders="update")
         assert counts(shop.load(PLAIN, f"1,A,{quantity}")) == (0, 1, 0)
@@ -278,7 +220,7 @@ def test_updated_order_is_replayed_and_can_change_again(shop: Shop) -> None:
     assert shop.sold() == [0, 0, 0]
 
 
-def test_order_that_is_split_over_two_exports_can_be_completed(shop: Shop) -> None:
+def test_order_that_is_split_over_two_exports_can_be_completed(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     add = shop.load(PLAIN, "1,B,2").questions[0].answers[-1]
     for rows in ("1,B,2", "1,A,3", "1,B,2"):
@@ -290,33 +232,35 @@ def test_order_that_is_split_over_two_exports_can_be_completed(shop: Shop) -> No
 
 
 @pytest.mark.parametrize(("old", "new"), [("0017", "17"), ("17", "#17"), ("17.0", "017")])
-def test_number_that_is_written_differently_is_asked_about(shop: Shop, old: str, new: str) -> None:
+def test_number_that_is_written_differently_is_asked_about(
+    shop: OrderImportStore, old: str, new: str
+) -> None:
     shop.load(PLAIN, f"{old},A,3")
     assert f"may be order {old!r}" in shop.load(PLAIN, f"{new},A,3").questions[0].text
     assert counts(shop.load(PLAIN, f"{new},A,3 18,C,1", changed_orders="skip")) == (1, 0, 1)
     assert counts(shop.load(PLAIN, f"{new},B,2")) == (1, 0, 0)
 
 
-def test_report_notes_an_order_that_is_not_sold_again(shop: Shop) -> None:
+def test_report_notes_an_order_that_is_not_sold_again(shop: OrderImportStore) -> None:
     for status in ("paid", "returned", "shipped"):
         notes = shop.load(STATUS, f"1,A,3,{status}").notes
         assert any("not sold again" in note for note in notes) == (status == "shipped")
 
 
-def test_update_can_replace_all_lines(shop: Shop) -> None:
+def test_update_can_replace_all_lines(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     shop.load(PLAIN, "1,B,2", changed_orders="update")
     assert shop.sold() == [0, 2, 0]
 
 
-def test_same_lines_at_another_time_are_asked_about(shop: Shop) -> None:
+def test_same_lines_at_another_time_are_asked_about(shop: OrderImportStore) -> None:
     shop.load(f"{PLAIN},occurred_at", "1,A,1,2026-03-01_10:00:00_+0100")
     assert counts(shop.load(f"{PLAIN},occurred_at", "1,A,1,2026-03-01T09:00Z")) == (0, 1, 0)
     report = shop.load(f"{PLAIN},occurred_at", "1,A,1,2026-03-02T09:00Z")
     assert "another time" in report.questions[0].text
 
 
-def test_order_that_may_be_archived_is_asked_about(shop: Shop) -> None:
+def test_order_that_may_be_archived_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     shop.now.now_us += WEEKS_US
     record = shop.machine.last_record(shop.seq)
@@ -331,7 +275,9 @@ def test_order_that_may_be_archived_is_asked_about(shop: Shop) -> None:
 
 @pytest.mark.parametrize("moment", range(4))
 @pytest.mark.parametrize("crashes", [True, False], ids=["crash", "concurrent import"])
-def test_interrupted_import_books_everything_once(shop: Shop, moment: int, crashes: bool) -> None:
+def test_interrupted_import_books_everything_once(
+    shop: OrderImportStore, moment: int, crashes: bool
+) -> None:
     shop.load(PLAIN, "1,A,5")
     rows, sent = "1,A,5,cancelled 2,B,3, 2,B,-1, 3,C,1,", []
 
@@ -351,7 +297,7 @@ def test_interrupted_import_books_everything_once(shop: Shop, moment: int, crash
     assert (shop.load(STATUS, rows).errors, shop.sold()) == ((), [0, 2, 11])
 
 
-def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: Shop) -> None:
+def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: OrderImportStore) -> None:
     headings = f"{PLAIN},occurred_at"
     rows = "1,A,2,2020-03-01T11:00Z 1,B,1,2020-03-01T10:00Z"
     assert counts(shop.load(headings, rows)) == (2, 0, 0)
@@ -359,7 +305,7 @@ def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: Shop) -> N
     assert shop.load(headings, rows.replace("03-01", "03-02")).questions
 
 
-def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: Shop) -> None:
+def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: OrderImportStore) -> None:
     rest = shop.folder / "rest.csv"
     shop.load("Order,SKU,Qty,Status", "1,,,zzz 1,A,2,", on_error="skip", refused_to=rest)
     assert shop.import_file(rest, kind="orders").questions[0].subject == "zzz"
@@ -380,7 +326,7 @@ def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: Shop) -> None
     ],
 )
 def test_goods_come_back_once_and_can_be_undone(
-    shop: Shop, rows: str, sold: int, reason: str
+    shop: OrderImportStore, rows: str, sold: int, reason: str
 ) -> None:
     headings = f"{STATUS},returned_quantity"
     first = shop.load(f"{PLAIN},note", "1,A,3,gift")
@@ -402,14 +348,14 @@ def test_goods_come_back_once_and_can_be_undone(
 
 
 @pytest.mark.parametrize("restock", [True, False])
-def test_return_that_was_booked_by_hand_is_replayed(shop: Shop, restock: bool) -> None:
+def test_return_that_was_booked_by_hand_is_replayed(shop: OrderImportStore, restock: bool) -> None:
     shop.reverse(shop.load(PLAIN, "1,A,3").seq, {"A": 1}, restock=restock)
     assert counts(shop.load(PLAIN, "1,A,3 1,A,-1")) == (0, 2, 0)
     assert counts(shop.load(PLAIN, "1,A,3 1,A,-1 1,A,-1"))[0] > 0
     assert shop.sold()[0] == (1 if restock else 2)
 
 
-def test_returns_with_their_own_references_never_exceed_the_sale(shop: Shop) -> None:
+def test_returns_with_their_own_references_never_exceed_the_sale(shop: OrderImportStore) -> None:
     shop.ship({"A": 3}, reference="1")
     shop.load(PLAIN, "1-R1,A,-2")
     assert shop.load(PLAIN, "1-R2,A,-2").questions[0].kind == "unmatched_return"
@@ -425,14 +371,16 @@ def test_returns_with_their_own_references_never_exceed_the_sale(shop: Shop) -> 
         ("1,,,cancelled", [0, 0, 1]),
     ],
 )
-def test_cancelled_line_needs_no_quantity(shop: Shop, rows: str, sold: list[int]) -> None:
+def test_cancelled_line_needs_no_quantity(
+    shop: OrderImportStore, rows: str, sold: list[int]
+) -> None:
     shop.load(PLAIN, "1,A,3 1,B,2")
     for _ in range(2):
         counts(shop.load("Order,SKU,Qty,Status", f"{rows} 2,C,1,paid 3,C,0,cancelled"))
         assert shop.sold() == sold
 
 
-def test_order_whose_quantities_became_0_is_asked_about(shop: Shop) -> None:
+def test_order_whose_quantities_became_0_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     assert shop.load(PLAIN, "1,A,0").questions[0].kind == "changed_order"
     for _ in range(2):
@@ -443,7 +391,7 @@ def test_order_whose_quantities_became_0_is_asked_about(shop: Shop) -> None:
 @pytest.mark.parametrize("undos", range(3))
 @pytest.mark.parametrize(("row", "sold"), [("1,A,5,paid,2", 3), ("1,A,5,cancelled,", 0)])
 def test_total_includes_returns_under_other_references(
-    shop: Shop, row: str, sold: int, undos: int
+    shop: OrderImportStore, row: str, sold: int, undos: int
 ) -> None:
     shop.load(PLAIN, "1,A,5")
     report = shop.load(PLAIN, "1-R,A,-1")
@@ -458,20 +406,20 @@ def test_total_includes_returns_under_other_references(
         assert shop.sold()[0] == 100 - change.after == sold
 
 
-def test_return_that_may_be_in_an_earlier_total_is_asked_about(shop: Shop) -> None:
+def test_return_that_may_be_in_an_earlier_total_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(f"{PLAIN},returned_quantity", "1,A,3,1")
     assert "possibly of the same units" in shop.load(PLAIN, "1-R,A,-1").questions[0].text
 
 
 @pytest.mark.parametrize("row", ["1,A,-1,", "1,A,-2,2026-03-05T09:00Z"])
-def test_second_return_under_one_reference_is_asked_about(shop: Shop, row: str) -> None:
+def test_second_return_under_one_reference_is_asked_about(shop: OrderImportStore, row: str) -> None:
     shop.load(PLAIN, "1,A,5")
     for _ in range(2):
         counts(shop.load(f"{PLAIN},occurred_at", "1,A,-2,2026-03-01T09:00Z"))
     assert shop.load(f"{PLAIN},occurred_at", row).questions[0].kind == "changed_order"
 
 
-def test_return_goes_to_the_location_in_its_line(shop: Shop) -> None:
+def test_return_goes_to_the_location_in_its_line(shop: OrderImportStore) -> None:
     shop.put_location("damaged", sellable=False)
     for _ in range(2):
         report = shop.load(f"{PLAIN},location", "1,A,3,main 1,A,-1,damaged")
@@ -480,14 +428,14 @@ def test_return_goes_to_the_location_in_its_line(shop: Shop) -> None:
     assert (shop.sold()[0], shop.level("A", location="damaged").on_hand) == (0, 0)
 
 
-def test_undo_of_a_sale_with_a_larger_return(shop: Shop) -> None:
+def test_undo_of_a_sale_with_a_larger_return(shop: OrderImportStore) -> None:
     report = shop.load(PLAIN, "1,A,2 1,A,-3", unmatched_returns="receive")
     assert shop.sold()[0] == -1
     shop.undo_import(report.import_id)
     assert shop.sold()[0] == 0
 
 
-def test_return_without_a_sale_is_asked_about(shop: Shop) -> None:
+def test_return_without_a_sale_is_asked_about(shop: OrderImportStore) -> None:
     (question,) = shop.load(PLAIN, "1,A,2 C9,B,-3").questions
     skip, receive = question.answers
     assert counts(shop.load(PLAIN, "1,A,2 C9,B,-3", **skip.options)) == (1, 0, 1)
@@ -498,14 +446,14 @@ def test_return_without_a_sale_is_asked_about(shop: Shop) -> None:
     assert shop.sold() == [2, 0, 0]
 
 
-def test_till_may_reverse_a_sale_but_not_receive_a_return(shop: Shop) -> None:
+def test_till_may_reverse_a_sale_but_not_receive_a_return(shop: OrderImportStore) -> None:
     backend_of(shop).claims = make_claims("kim", "till")
     assert counts(shop.load(PLAIN, "1,A,2 C1,A,-1")) == (2, 0, 0)
     report = shop.load(PLAIN, "C9,A,-1", unmatched_returns="receive", dry_run=True)
     assert report.errors[0].code == "permission_denied"
 
 
-def test_sold_order_that_has_failed_since_is_asked_about(shop: Shop) -> None:
+def test_sold_order_that_has_failed_since_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     skip, cancel = shop.load(STATUS, "1,A,2,failed").questions[0].answers
     assert (shop.load(STATUS, "1,A,2,failed", **skip.options).errors, shop.sold()[0]) == ((), 2)
@@ -513,14 +461,14 @@ def test_sold_order_that_has_failed_since_is_asked_about(shop: Shop) -> None:
     assert shop.load(STATUS, "1,A,2,failed").errors == ()
 
 
-def test_sale_may_need_the_goods_of_a_later_return(shop: Shop) -> None:
+def test_sale_may_need_the_goods_of_a_later_return(shop: OrderImportStore) -> None:
     assert shop.load(PLAIN, "2,A,100 1-R,A,-100 1,A,100").errors == ()
     assert shop.sold()[0] == 100
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(6), default=2))
-def test_stock_follows_a_shop_through_exports_and_undos(shop: Shop, seed: int) -> None:
+def test_stock_follows_a_shop_through_exports_and_undos(shop: OrderImportStore, seed: int) -> None:
     random = Random(seed)
     orders: dict[tuple[int, str], list[Any]] = {}
     known: dict[tuple[int, str], int] = {}
@@ -549,7 +497,7 @@ def test_stock_follows_a_shop_through_exports_and_undos(shop: Shop, seed: int) -
 # --- items ------------------------------------------------------------------------------------
 
 
-def test_lines_of_one_item_are_merged_unless_they_contradict(shop: Shop) -> None:
+def test_lines_of_one_item_are_merged_unless_they_contradict(shop: OrderImportStore) -> None:
     path = shop.folder / "items.csv"
     path.write_text("sku,name,unit\nM,Mug,\nM,Mug,\nM,,box\nV,Vase,\nV,Jug,\n")
     report = shop.import_file(path, kind="items", on_error="skip")

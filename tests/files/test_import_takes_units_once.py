@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from test_import_orders import PLAIN, STATUS, Shop
+from support.files.order_imports import PLAIN, STATUS, OrderImportStore
 
 FILES = {
     "a cancelled and a returned line": (STATUS, "1,A,1,cancelled 1,A,1,returned"),
@@ -13,7 +13,7 @@ FILES = {
 
 @pytest.mark.parametrize(("headings", "rows"), FILES.values(), ids=FILES)
 def test_two_lines_take_their_units_from_different_parcels(tmp_path, headings, rows):
-    with Shop(tmp_path) as shop:
+    with OrderImportStore(tmp_path) as shop:
         order = shop.reserve({"A": 2}, commit=True, reference="1")
         shop.fulfill(order, {"A": 1})
         shop.fulfill(order, {"A": 1})

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.counting_shop import Shop, at
-from test_import_count_rule import NINE
+from support.counting_shop import NINE, Shop, at
 
 from distinv import AnswerNeeded, calls
 from distinv.api import paging

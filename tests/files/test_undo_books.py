@@ -6,8 +6,8 @@ from random import Random
 import pytest
 from support.checked_store import intercept
 from support.counting_shop import Shop, at
+from support.files.order_imports import UNDERSTOOD
 from support.sweeps import sweep
-from test_import_orders import UNDERSTOOD
 
 from distinv import AnswerNeeded, PermissionDenied
 

@@ -1,15 +1,17 @@
 """`Table` behaves like a sorted dict, and never returns anything else when rows are damaged."""
 
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import suppress
 from random import Random
 
 import pytest
+from support.inventory import sample_table
+from support.inventory.sample_table import new_table
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import MEMORY, open_database
 from distinv.inventory.database.scrub import check_table
-from distinv.inventory.database.table import Summary, Table, TableDefinition
+
+database = sample_table.database
 
 KEYS = [(name, number) for name in ("", "a", "ä", b"", b"a") for number in range(4)]
 """All keys in SQLite's order."""
@@ -23,21 +25,6 @@ DAMAGE = [
     "UPDATE OR REPLACE t SET number = number - 1",
     "UPDATE OR REPLACE t SET name = 'b'",
 ]
-
-
-@pytest.fixture
-def database():
-    with closing(open_database(MEMORY, durable=False)) as database:
-        database.execute(
-            "CREATE TABLE t (name, number, value, previous, checksum, PRIMARY KEY (name, number))"
-        )
-        yield database
-
-
-def new_table(database, *, complete):
-    database.execute("DELETE FROM t")
-    layout = TableDefinition("t", ("name", "number"), ("value",), "t")
-    return Table(database, layout, Summary(complete=complete))
 
 
 def random_range(random, model):

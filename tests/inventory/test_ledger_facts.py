@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import Counter
 from contextlib import closing, suppress
 from random import Random
 
 import pytest
-from history_kit import History, count, receive, reverse, sell
+from history_kit import count, receive, reverse, sell
+from support.inventory.ledger_breakdowns import booked, ledger, stocked, total, watched
 
 from distinv import CountLine, InventoryStore, calls, to_json
 from distinv.api import query_builders
-from distinv.api.watching import Watch
 from distinv.errors import StoreDamaged
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
@@ -20,43 +19,6 @@ from distinv.inventory.state import ledger_facts, ledger_references
 from distinv.inventory.state.ledger_outlines import Outlines
 from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.runtime.maintenance.ledger_archive import read_ledger
-
-
-def ledger(history, **filters):
-    page = history.read(query_builders.ledger(**filters))
-    if page.next is None:
-        return list(page)
-    return [*page, *ledger(history, **filters | {"after": page.next})]
-
-
-def watched(history):
-    watch = Watch(after=0, prefix="", location=None, kinds=None)
-    entries = []
-    while (answer := history.read(watch.query())).rows:
-        for change in watch.read(answer):
-            entries += change.entries
-    return entries
-
-
-def total(entries):
-    units = Counter()
-    for entry in entries:
-        assert sum(entry.breakdown.values()) == entry.delta
-        units.update(entry.breakdown)
-    return {cause: each for cause, each in units.items() if each}
-
-
-def booked(history, *steps):
-    """Run a command, and return its seq and the sum of its breakdowns."""
-    seq = history.run(*steps)
-    return seq, total(ledger(history, since=seq))
-
-
-def stocked(protocol=5, **limits):
-    history = History(protocol, **limits)
-    history.machine.flush()  # From protocol 5 on, this completes the index of inherited references.
-    history.run(calls.put_location("attic"), receive(1_000))
-    return history
 
 
 @pytest.mark.parametrize("protocol", [2, 3, 4, 5])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 
 import pytest
-from test_stock_at_a_date import Shop
+from support.inventory.past_stock import PastStockStore
 
 from distinv import InvalidRequest, calls
 from distinv.api import paging
@@ -19,7 +19,7 @@ DELIVERY_SEQ = 3
 
 @pytest.fixture
 def shop():
-    with Shop(protocol=2) as opened:
+    with PastStockStore(protocol=2) as opened:
         opened.put_item("A", unit="kg", scale=1)
         assert opened.receive({"A": 15}).seq == DELIVERY_SEQ
         opened.put_location("south")

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from history_kit import overwrite, receive, reverse, sell
-from test_ledger_facts import booked, ledger, stocked, total, watched
+from support.inventory.ledger_breakdowns import booked, ledger, stocked, total, watched
 
 from distinv import InvalidLocation, InventoryStore, calls, to_json
 from distinv.api.history.entries import ledger_as_booked

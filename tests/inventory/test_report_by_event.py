@@ -12,7 +12,7 @@ from random import Random
 import pytest
 from attrs import define, evolve
 from history_kit import History
-from test_stock_at_a_date import Shop
+from support.inventory.past_stock import PastStockStore
 
 from distinv import InvalidRequest, InventoryStore, Line, StorageError, calls
 from distinv.api import paging
@@ -27,7 +27,7 @@ AMPLE = 1_000
 
 @pytest.fixture
 def shop():
-    with Shop(protocol=NEWEST_PROTOCOL) as opened:
+    with PastStockStore(protocol=NEWEST_PROTOCOL) as opened:
         yield opened
 
 
@@ -194,7 +194,7 @@ def test_late_and_corrected_history_has_the_report_of_the_punctual_one(
     Clerk(shop, random).enter_late(events)
     cuts = sorted(event.at for event in random.sample(events, 4))
     closing = Counter()
-    with Shop(protocol=NEWEST_PROTOCOL) as punctual:
+    with PastStockStore(protocol=NEWEST_PROTOCOL) as punctual:
         Clerk(punctual, random).enter_on_time(events)
         for after, until in pairwise([None, *cuts, None]):
             period = {"since": after and after + TICK, "until": until, "by_location": True}

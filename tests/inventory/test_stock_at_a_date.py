@@ -12,13 +12,11 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from attrs import evolve
-from inventory_kit import DAY_US, Clock, intercept
+from support.inventory.past_stock import SMALL, PastStockStore, Stock
 
 from distinv import (
     DistinvError,
     InvalidRequest,
-    InventoryStore,
     Level,
     Line,
     UnknownItem,
@@ -26,77 +24,23 @@ from distinv import (
     calls,
 )
 from distinv.api import query_builders
-from distinv.api.backend import backend_of
-from distinv.api.blocking import run_now
 from distinv.api.calls import Call
-from distinv.api.values import receipt_of
-from distinv.config import SECOND, Limits
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.protocol import queries
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
-from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import next_sampled
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.ledger_archive import read_ledger
-from distinv.wire.batch import ClusterSettings
-from distinv.wire.shared_limits import encode_limits
 
-SMALL = Limits(ledger_block_rows=4, index_step_rows=2, reservations_expired=3)
 SKUS, LOCATIONS = ["A", "A", "A", "B", "C"], ["main", "main", "north"]
-Stock = dict[tuple[str, str], Level]
-
-
-class Shop(InventoryStore):
-    """A store with a manual clock, which can run an earlier protocol and counts its requests."""
-
-    def __init__(self, path: str = ":memory:", protocol: int = 3, **limits: int) -> None:
-        self.now = Clock()
-        self.limits = evolve(SMALL, **limits)
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)
-            super().__init__(path, clock=self.now, limits=self.limits)
-        self.use_protocol(protocol)
-        self.requests = 0
-        intercept(self, "query", self._counted)
-        self.execute([calls.put_item(sku) for sku in "ABC"] + [calls.put_location("north")])
-
-    def _counted(self, query: Callable[[Any], Any], prepared: Any) -> Any:
-        self.requests += 1
-        return query(prepared)
-
-    def use_protocol(self, protocol: int) -> None:
-        settings = ClusterSettings(protocol, encode_limits(self.limits, protocol))
-        self._backend._cluster_settings = settings
-
-    def wait(self, seconds: float) -> datetime:
-        self.now.now_us += round(seconds * SECOND)
-        return datetime_of(self.now.now_us)
-
-    def stock(self, **options: Any) -> Stock:
-        return {(each.sku, each.location): each for each in self.iter_levels(**options)}
-
-    def archive(self, seq: int) -> Iterator[None]:
-        """Archive the history up to `seq`. Yield before and after each step of the removal."""
-        record = self.machine.last_record(seq)
-        assert record is not None
-        self.now.now_us += 8 * DAY_US
-        operation = Archive(record.seq, fingerprint(record), self.machine.horizon.seq, 40)
-        run_now(backend_of(self).send(Call((operation,), None, receipt_of), None))
-        yield
-        while self.machine.horizon.due_us != NEVER:
-            self.now.now_us = self.machine.horizon.due_us
-            self.list_locations()
-            yield
 
 
 @pytest.fixture
-def shop() -> Iterator[Shop]:
-    with Shop() as opened:
+def shop() -> Iterator[PastStockStore]:
+    with PastStockStore() as opened:
         yield opened
 
 
@@ -115,7 +59,7 @@ def all_rows(listing: Any, **options: Any) -> list[Any]:
 class History:
     """Sends random commands, and keeps a snapshot of the stock at every seq and time."""
 
-    def __init__(self, shop: Shop, seed: int) -> None:
+    def __init__(self, shop: PastStockStore, seed: int) -> None:
         self.shop, self.random = shop, Random(seed)
         self.by_seq: dict[int, Stock] = {0: {}, shop.seq: {}}
         self.by_time: dict[datetime, Stock] = {}
@@ -168,7 +112,7 @@ class History:
 
 @pytest.mark.parametrize(("seed", "scan_rows"), [(1, 20_000), (2, 20_000), (8, 150)])
 def test_levels_match_the_snapshots_of_a_random_history(seed: int, scan_rows: int) -> None:
-    with Shop(page_scan_rows=scan_rows) as shop:
+    with PastStockStore(page_scan_rows=scan_rows) as shop:
         history = History(shop, seed)
         history.run(130)
         levels = [level for stock in history.by_seq.values() for level in stock.values()]
@@ -197,7 +141,7 @@ def test_history_from_protocol_2_has_exact_on_hand_quantities(seed: int, scan_ro
                 else:
                     assert found[key].version in (moved, level.version)
 
-    with Shop(protocol=2, page_scan_rows=scan_rows) as shop:
+    with PastStockStore(protocol=2, page_scan_rows=scan_rows) as shop:
         history = History(shop, seed)
         history.run(50)
         upgrade = shop.seq
@@ -212,7 +156,7 @@ def test_history_from_protocol_2_has_exact_on_hand_quantities(seed: int, scan_ro
 
 @pytest.mark.parametrize(("protocol", "scan_rows"), [(3, 20_000), (3, 30), (2, 30)])
 def test_ledger_until_is_a_prefix_of_the_ledger(protocol: int, scan_rows: int) -> None:
-    with Shop(protocol=protocol, page_scan_rows=scan_rows) as shop:
+    with PastStockStore(protocol=protocol, page_scan_rows=scan_rows) as shop:
         history = History(shop, 6)
         history.run(120)
         entries, random = all_rows(shop.ledger), history.random
@@ -233,7 +177,7 @@ def test_ledger_until_is_a_prefix_of_the_ledger(protocol: int, scan_rows: int) -
 # --- positions ------------------------------------------------------------------------------------
 
 
-def test_seq_excludes_later_expiries_and_time_includes_them(shop: Shop) -> None:
+def test_seq_excludes_later_expiries_and_time_includes_them(shop: PastStockStore) -> None:
     shop.receive({"A": 5})
     held = shop.reserve({"A": 2}, ttl=10)
     expired_at = shop.wait(10)
@@ -243,7 +187,7 @@ def test_seq_excludes_later_expiries_and_time_includes_them(shop: Shop) -> None:
     assert shop.level("A", at=expired_at).reserved == 0
 
 
-def test_time_goes_by_booking_and_not_by_occurrence(shop: Shop) -> None:
+def test_time_goes_by_booking_and_not_by_occurrence(shop: PastStockStore) -> None:
     shop.receive({"A": 5})
     closing_time = shop.wait(60)
     shop.wait(3_600)
@@ -252,7 +196,7 @@ def test_time_goes_by_booking_and_not_by_occurrence(shop: Shop) -> None:
     assert shop.level("A", at=closing_time - timedelta(days=9_999)) == Level("A", "main", 0)
 
 
-def test_cursor_pins_a_time_that_has_not_passed(shop: Shop) -> None:
+def test_cursor_pins_a_time_that_has_not_passed(shop: PastStockStore) -> None:
     seq = shop.receive({"A": 5, "B": 5}).seq
     tomorrow = shop.wait(0) + timedelta(days=1)
     first = shop.list_levels(at=tomorrow, limit=1)
@@ -263,7 +207,7 @@ def test_cursor_pins_a_time_that_has_not_passed(shop: Shop) -> None:
         shop.list_levels(after=first.next)
 
 
-def test_filters_apply_to_the_earlier_stock(shop: Shop) -> None:
+def test_filters_apply_to_the_earlier_stock(shop: PastStockStore) -> None:
     seq = shop.receive([Line("A", 1), Line("B", 9), Line("B", 1, "north")]).seq
     shop.execute([calls.receive({"A": 20}), calls.ship({"B": 9})])
     assert [*shop.stock(at=seq, below=2)] == [("A", "main"), ("B", "north")]
@@ -271,7 +215,7 @@ def test_filters_apply_to_the_earlier_stock(shop: Shop) -> None:
     assert [each.sku for each in shop.list_levels(at=seq, after="A")] == ["B", "B"]
 
 
-def readers(shop: Shop, folder: Path) -> list[Callable[[Any], Any]]:
+def readers(shop: PastStockStore, folder: Path) -> list[Callable[[Any], Any]]:
     return [
         lambda at: shop.level("A", at=at),
         lambda at: shop.list_levels(at=at),
@@ -288,14 +232,16 @@ def readers(shop: Shop, folder: Path) -> list[Callable[[Any], Any]]:
         *[(bad, "must be a seq or a datetime") for bad in (-1, True, 1.0, "1", 2**63)],
     ],
 )
-def test_invalid_moment_is_rejected(shop: Shop, tmp_path: Path, at: Any, message: str) -> None:
+def test_invalid_moment_is_rejected(
+    shop: PastStockStore, tmp_path: Path, at: Any, message: str
+) -> None:
     for read in readers(shop, tmp_path):
         with pytest.raises(InvalidRequest, match=message):
             read(at)
     assert not list(tmp_path.iterdir())
 
 
-def test_moment_before_the_horizon_is_rejected(shop: Shop, tmp_path: Path) -> None:
+def test_moment_before_the_horizon_is_rejected(shop: PastStockStore, tmp_path: Path) -> None:
     before, at = shop.wait(1), shop.wait(1)
     seq = shop.receive({"A": 5}).seq
     for _ in shop.archive(seq):
@@ -306,7 +252,7 @@ def test_moment_before_the_horizon_is_rejected(shop: Shop, tmp_path: Path) -> No
                     read(moment)
 
 
-def test_expiry_right_after_the_horizon_leads_to_the_opening_balance(shop: Shop) -> None:
+def test_expiry_right_after_the_horizon_leads_to_the_opening_balance(shop: PastStockStore) -> None:
     shop.receive({"A": 5})
     seq = shop.reserve({"A": 2}, ttl=10).version
     for _ in shop.archive(seq):
@@ -314,7 +260,7 @@ def test_expiry_right_after_the_horizon_leads_to_the_opening_balance(shop: Shop)
 
 
 @pytest.mark.parametrize("others", range(1, 1 + 2 * SMALL.ledger_block_rows))
-def test_removed_rows_are_not_read_from_a_cached_block(shop: Shop, others: int) -> None:
+def test_removed_rows_are_not_read_from_a_cached_block(shop: PastStockStore, others: int) -> None:
     """The block has the reservation, but not its expiry. `others` shifts the block boundaries."""
     shop.receive({"A": 5})
     version = shop.reserve({"A": 2}, ttl=10).version
@@ -326,7 +272,7 @@ def test_removed_rows_are_not_read_from_a_cached_block(shop: Shop, others: int) 
         assert shop.level("A", at=seq) == Level("A", "main", 5, 0, 0, version)
 
 
-def test_seq_that_a_restore_lost_is_rejected(shop: Shop, tmp_path: Path) -> None:
+def test_seq_that_a_restore_lost_is_rejected(shop: PastStockStore, tmp_path: Path) -> None:
     seq = shop.receive({"A": 5}).seq
     shop.machine.skip_numbers(shop.now.now_us)
     for _ in range(70):
@@ -341,7 +287,9 @@ def test_seq_that_a_restore_lost_is_rejected(shop: Shop, tmp_path: Path) -> None
 @pytest.mark.parametrize(
     "pins", ["[", "[]x", "[[-1,0]]", "[[2,0],[2,0]]", '[[2,0,["A","main",4,0]]]']
 )
-def test_altered_cursor_is_rejected_and_leaves_the_store_usable(shop: Shop, pins: str) -> None:
+def test_altered_cursor_is_rejected_and_leaves_the_store_usable(
+    shop: PastStockStore, pins: str
+) -> None:
     for sku in "AAB":
         shop.receive({sku: 1})
     with pytest.raises(InvalidRequest):
@@ -356,7 +304,7 @@ def test_queries_without_a_moment_are_those_of_earlier_releases() -> None:
 
 
 def test_file_is_read_up_to_a_seq_or_time(tmp_path: Path) -> None:
-    with Shop(str(tmp_path / "store")) as shop:
+    with PastStockStore(str(tmp_path / "store")) as shop:
         first = shop.receive({"A": 5})
         shop.wait(1)
         shop.ship({"A": 1})
@@ -367,7 +315,9 @@ def test_file_is_read_up_to_a_seq_or_time(tmp_path: Path) -> None:
 # --- the catalog ----------------------------------------------------------------------------------
 
 
-def test_deleted_items_and_locations_keep_their_earlier_stock(shop: Shop, tmp_path: Path) -> None:
+def test_deleted_items_and_locations_keep_their_earlier_stock(
+    shop: PastStockStore, tmp_path: Path
+) -> None:
     lines = [Line("A", 1), Line("B", 2, "north")]
     seq = shop.receive(lines).seq
     stock, report = shop.stock(), shop.export(tmp_path / "then.csv")
@@ -382,7 +332,7 @@ def test_deleted_items_and_locations_keep_their_earlier_stock(shop: Shop, tmp_pa
     assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
 
 
-def test_names_that_never_existed_are_rejected(shop: Shop) -> None:
+def test_names_that_never_existed_are_rejected(shop: PastStockStore) -> None:
     with pytest.raises(UnknownItem):
         shop.level("typo", at=1)
     with pytest.raises(UnknownLocation):
@@ -391,7 +341,9 @@ def test_names_that_never_existed_are_rejected(shop: Shop) -> None:
         shop.list_levels(location="typo", at=1)
 
 
-def test_spreadsheet_export_uses_the_units_of_that_time(shop: Shop, tmp_path: Path) -> None:
+def test_spreadsheet_export_uses_the_units_of_that_time(
+    shop: PastStockStore, tmp_path: Path
+) -> None:
     shop.execute([calls.put_item(sku, name=f"Tea {sku}", unit="kg", scale=2) for sku in "ABC"])
     stock = dict.fromkeys("ABC", 150)
     seq = shop.receive(stock).seq
@@ -406,7 +358,7 @@ def test_spreadsheet_export_uses_the_units_of_that_time(shop: Shop, tmp_path: Pa
     assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
 
 
-def test_items_cannot_be_exported_at_a_date(shop: Shop, tmp_path: Path) -> None:
+def test_items_cannot_be_exported_at_a_date(shop: PastStockStore, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="only levels"):
         shop.export(tmp_path / "items.csv", what="items", at=1)
 
@@ -416,7 +368,7 @@ def test_items_cannot_be_exported_at_a_date(shop: Shop, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_search_skips_to_a_sample_or_continues_in_further_requests(protocol: int) -> None:
-    with Shop(protocol=protocol, page_scan_rows=2_000) as shop:
+    with PastStockStore(protocol=protocol, page_scan_rows=2_000) as shop:
         seq = shop.receive({"A": 1_000}).seq
         for _ in range(400):
             shop.ship({"A": 1})
@@ -429,7 +381,7 @@ def test_search_skips_to_a_sample_or_continues_in_further_requests(protocol: int
 def test_ledger_does_not_read_all_later_entries_of_a_sku(
     protocol: int, scan_rows: int, newest_first: bool
 ) -> None:
-    with Shop(protocol=protocol, page_scan_rows=scan_rows) as shop:
+    with PastStockStore(protocol=protocol, page_scan_rows=scan_rows) as shop:
         seq = shop.receive([Line("A", 500), Line("A", 500, "north")]).seq
         for _ in range(200):
             shop.ship({"A": 1})
@@ -448,7 +400,7 @@ def test_one_seq_in_32_is_sampled_whatever_the_period_of_the_workload() -> None:
 
 
 def test_verify_finds_missing_samples(tmp_path: Path) -> None:
-    with Shop(str(tmp_path / "store")) as shop:
+    with PastStockStore(str(tmp_path / "store")) as shop:
         for _ in range(70):
             shop.receive({"A": 1})
     with closing(open_second(str(tmp_path / "store"))) as database:
@@ -459,7 +411,7 @@ def test_verify_finds_missing_samples(tmp_path: Path) -> None:
     assert f"seq {next_sampled(32)} is missing from the reference index" in found
 
 
-def test_verify_finds_a_line_without_a_link_to_the_previous_change(shop: Shop) -> None:
+def test_verify_finds_a_line_without_a_link_to_the_previous_change(shop: PastStockStore) -> None:
     shop.receive({"A": 5})
     shop.machine._tables._links_versions = False
     shop.reserve({"A": 1})

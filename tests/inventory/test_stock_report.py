@@ -13,7 +13,7 @@ import pytest
 from attrs import define
 from inventory_kit import intercept
 from msgspec.structs import replace
-from test_stock_at_a_date import Shop
+from support.inventory.past_stock import PastStockStore
 
 from distinv import InvalidRequest, Rejected, Unavailable, calls
 from distinv.api import paging
@@ -28,7 +28,7 @@ TICK = timedelta(microseconds=1)
 
 @pytest.fixture(params=[5])
 def shop(request):
-    with Shop(protocol=request.param) as opened:
+    with PastStockStore(protocol=request.param) as opened:
         yield opened
 
 

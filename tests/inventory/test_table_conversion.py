@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from test_checked_table import database, new_table  # noqa: F401
+from support.inventory import sample_table
+from support.inventory.sample_table import new_table
 
 from distinv.errors import StoreDamaged
 
+database = sample_table.database
 
-def test_rows_up_to_the_last_converted_one_are_checked(database):  # noqa: F811
+
+def test_rows_up_to_the_last_converted_one_are_checked(database):
     table = new_table(database, complete=False)
     table.put([("a", 1, 0), ("b", 1, 0), ("c", 1, 0)])
 

@@ -9,7 +9,7 @@ import pytest
 from attrs import evolve
 from support.file_cluster import running
 from support.polling import eventually
-from test_damaged_journal import cluster_in, damage, deliver, make_history
+from support.runtime.journal_damage import cluster_in, damage, deliver, make_history
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError

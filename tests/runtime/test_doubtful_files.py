@@ -7,7 +7,7 @@ import pytest
 from store_repair_kit import short_log, stock
 from support.file_cluster import running
 from support.polling import eventually
-from test_damaged_journal import cluster_in, damage, files_in, make_history
+from support.runtime.journal_damage import cluster_in, damage, files_in, make_history
 
 from distinv.errors import StoreDamaged
 

@@ -22,8 +22,8 @@ from store_repair_kit import change_level, is_repaired
 from support.configs import with_timing
 from support.file_cluster import FileCluster, running
 from support.polling import eventually
+from support.runtime.journal_damage import damage
 from support.virtual_time import run_without_threads
-from test_damaged_journal import damage
 
 from distinv.config import SECOND
 from distinv.runtime.kept_stores import uncompared_stores

@@ -1,7 +1,7 @@
 """When an option changes a recorded limit: the invariants of `server/log/cluster_settings.py`."""
 
 import pytest
-from test_stored_limits import LONG, WEEK, config, kept_us, restart, shop
+from support.runtime.changing_limits import LONG, WEEK, config, kept_us, restart, shop
 
 from distinv.testing import MemoryCluster, jumping_clock
 

@@ -8,8 +8,9 @@ import anyio
 import pytest
 from support.file_cluster import FileCluster, running
 from support.polling import eventually
+from support.runtime.journal_damage import cluster_in, damage, deliver
+from support.runtime.static_discovery import LONG_ENOUGH_S, listing
 from support.virtual_time import run_without_threads
-from test_damaged_journal import cluster_in, damage, deliver
 
 from distinv.cli.cluster.status import row
 from distinv.entry import NodeId
@@ -17,9 +18,6 @@ from distinv.runtime.abstention_file import ABSTENTION_FILE, read_abstention, sa
 from distinv.runtime.addresses_file import ADDRESSES_FILE, read_addresses
 
 pytestmark = pytest.mark.anyio
-
-LONG_ENOUGH_S = 5
-"""Virtual time within which a promotion, a join or a dissolution would have happened."""
 
 
 @pytest.fixture
@@ -29,15 +27,6 @@ def anyio_backend(virtual_time, monkeypatch):
 
 
 # --- addresses --------------------------------------------------------------------------------
-
-
-def listing(cluster, number, listed=0, *, at=None, **settings):
-    """Return a server that lists the address of only one server."""
-    port = 5000 + (number if at is None else at)
-    servers = [f"127.0.0.1:{5000 + listed}"]
-    return cluster.server(
-        number, bind=f"127.0.0.1:{port}", servers=servers, discovery="static", **settings
-    )
 
 
 @pytest.fixture

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import anyio
 import pytest
-import test_membership_files
 from support.file_cluster import FileCluster, running
 from support.polling import eventually
-from test_damaged_journal import MemoryLogService, driver
-from test_membership_files import LONG_ENOUGH_S, listing
+from support.runtime.static_discovery import LONG_ENOUGH_S, listing
+from support.virtual_time import run_without_threads
 
 from distinv import InventoryClient
+from distinv.runtime import driver
+from distinv.sharedlog.memory import MemoryLogService
 
-anyio_backend = test_membership_files.anyio_backend
+
+@pytest.fixture
+def anyio_backend(virtual_time, monkeypatch):
+    run_without_threads(monkeypatch)
+    return virtual_time
 
 
 @pytest.mark.anyio

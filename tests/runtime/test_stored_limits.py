@@ -1,11 +1,9 @@
 """Stored limits change only on request. The invariants are in `server/log/cluster_settings.py`."""
 
-from contextlib import asynccontextmanager
 from functools import partial
 
-import anyio
 import pytest
-from attrs import evolve
+from support.runtime.changing_limits import LONG, WEEK, kept_us, restart, shop
 
 from distinv import InvalidRequest, InventoryStore
 from distinv.config import Limits
@@ -13,53 +11,17 @@ from distinv.runtime import driver, startup
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
-from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.anyio
 
-WEEK = Limits().keys_kept_us
-LONG = 13 * WEEK
-BEACON_US = 250_000
 on_both_logs = pytest.mark.parametrize("shared_log", [False, True])
 
 
 @pytest.fixture
 def anyio_backend():
     return jumping_clock("asyncio")
-
-
-def config(**limits):
-    timing = evolve(quick().timing, beacon_us=BEACON_US)
-    return evolve(quick(), timing=timing, limits=evolve(quick().limits, **limits))
-
-
-@asynccontextmanager
-async def shop(shared_log, **limits):
-    log = {"log": MemoryLogService(lambda: driver.calendar_us()).open} if shared_log else {}
-    async with (
-        MemoryCluster(3, config=config(**limits), **log) as cluster,
-        cluster.client() as client,
-    ):
-        await client.put_item("MUG")
-        yield cluster, client
-
-
-async def restart(cluster, servers, **limits):
-    cluster._config = config(**limits)
-    for server in servers:
-        await cluster.restart(server)
-    await anyio.sleep(3 * BEACON_US / 1e6 + 1)  # Relays discover each other.
-
-
-async def kept_us(cluster, client):
-    """Return `keys_kept_us` after another command."""
-    await client.receive({"MUG": 1})
-    await cluster.converged()
-    (value,) = {each.cluster._engine.machine.limits.keys_kept_us for each in cluster.servers}
-    return value
 
 
 @pytest.mark.slow

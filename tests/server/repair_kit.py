@@ -99,3 +99,15 @@ def diverge(shop, *servers):
     for error, server in enumerate(servers, 1):
         server.machine._tables.level("mug", "main").on_hand += error
     shop.do(calls.receive({"mug": 1}))
+
+
+def fail_checks(server, count):
+    """Make the next checks of a received snapshot fail, as read errors on the server's disk do."""
+    verify, failures = server.snapshots.verify, iter(range(count))
+
+    def verify_or_fail(head):
+        if next(failures, None) is not None:
+            raise StoreDamaged("the snapshot is damaged: database disk image is malformed")
+        verify(head)
+
+    server.snapshots.verify = verify_or_fail

@@ -5,10 +5,11 @@ from __future__ import annotations
 from itertools import combinations, permutations
 
 import pytest
-from test_stop_safety import SECOND, Shop
+from support.server.readiness_cluster import ReadinessCluster
 from virtual_cluster import status
 
 from distinv.api import calls
+from distinv.config import SECOND
 
 
 def cut(shop, *pairs, one_way=False):
@@ -24,7 +25,7 @@ def notice_us(shop):
 
 @pytest.mark.parametrize("one_way", [False, True])
 def test_only_the_leader_is_not_ready_if_its_followers_cannot_meet(one_way):
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     cut(shop, shop.followers, one_way=one_way)
     shop.run(notice_us(shop))
@@ -39,7 +40,7 @@ def test_only_the_leader_is_not_ready_if_its_followers_cannot_meet(one_way):
 
 @pytest.mark.parametrize(("cuts", "is_ready"), [(3, True), (4, True), (5, False)])
 def test_leader_of_five_is_ready_while_some_follower_reaches_two_others(cuts, is_ready):
-    shop = Shop(5)
+    shop = ReadinessCluster(5)
     shop.open(5)
     cut(shop, *list(combinations(shop.followers, 2))[:cuts])
     shop.run(notice_us(shop))
@@ -48,7 +49,7 @@ def test_leader_of_five_is_ready_while_some_follower_reaches_two_others(cuts, is
 
 
 def test_time_without_a_leader_does_not_hide_a_cut():
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     one, other = shop.followers
     cut(shop, (one, other))
@@ -59,7 +60,7 @@ def test_time_without_a_leader_does_not_hide_a_cut():
 
 
 def test_restart_of_a_follower_does_not_hide_a_cut():
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     followers = shop.followers
     followers[0].crash()
@@ -72,7 +73,7 @@ def test_restart_of_a_follower_does_not_hide_a_cut():
 
 @pytest.mark.parametrize("down_s", [2, 16])
 def test_other_voters_stay_ready_while_the_followers_restart_in_turn(down_s):
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     for restarted, other in permutations(shop.followers):
         restarted.crash()
@@ -83,14 +84,14 @@ def test_other_voters_stay_ready_while_the_followers_restart_in_turn(down_s):
 
 def test_follower_that_sends_no_reports_to_anybody_is_not_cut_off(monkeypatch):
     """A server in a long turn sends only signs of life."""
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     monkeypatch.setattr(shop.followers[0].engine.repair, "_send_report", lambda *_: None)
     assert not shop.run(2 * notice_us(shop), lambda: status(shop.leader).cuts)
 
 
 def test_server_stops_naming_a_former_id_that_reports_to_it():
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     copy, original = shop.followers
     copy.engine.node.former_ids = (original.id, 7)
@@ -99,7 +100,7 @@ def test_server_stops_naming_a_former_id_that_reports_to_it():
 
 
 def test_follower_with_a_few_slow_entries_to_apply_is_not_ready(monkeypatch):
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     slow = shop.followers[0]
     with monkeypatch.context() as patch:
@@ -115,7 +116,7 @@ def test_follower_with_a_few_slow_entries_to_apply_is_not_ready(monkeypatch):
 
 
 def test_follower_with_megabytes_to_apply_is_not_ready_at_once(monkeypatch):
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     slow = shop.followers[0]
     monkeypatch.setattr(slow.engine.applier, "is_paused", True)

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from support.server.credential_requests import TILL, WHERE, asked_by_the_till
 from virtual_cluster import log_of, new_network, start
 
 from distinv.api import query_builders
-from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
-from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import Revoked
-from distinv.wire.codec import decode_untrusted, encode
+from distinv.wire.codec import encode
 from distinv.wire.events import Incoming
 from distinv.wire.keyring import ClusterSeal
 from distinv.wire.messages import (
@@ -26,9 +25,6 @@ from distinv.wire.messages import (
     StatusRequest,
     TransferRequest,
 )
-
-TILL = make_claims("till-7", "office")
-WHERE = ("10.0.0.9", 4000)
 
 
 @pytest.mark.parametrize(
@@ -62,22 +58,6 @@ def test_server_only_message_with_credential_is_ignored(message: Message) -> Non
     assert [data for _, to, data in network.recorded if to == WHERE] == []
     (said,) = server.logged("till-7")
     assert "sent a server-only message with the credential of till-7" in said
-
-
-def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
-    """Deliver the message to a new server, and return the server and a list of what it sends."""
-    network = new_network()
-    server = start(network, 1, log_of(7, 1, has_client_data=True))
-    network.run(20_000)
-    arrived = Incoming(
-        *(NodeId(9), WHERE, encode(message), True, False, 7, True), ClusterSeal(bytes(32)), TILL
-    )
-    sent: list[Message] = []
-    server.engine.endpoint.receive_untrusted = lambda *_: [arrived]
-    endpoint = server.engine.endpoint
-    endpoint.send = endpoint.send_now = lambda to, body, now: sent.append(decode_untrusted(body))
-    server.engine.receive(b"", WHERE, 20_000)
-    return server, sent
 
 
 def test_revocation_ends_a_watch_even_if_the_client_was_dropped_as_idle() -> None:

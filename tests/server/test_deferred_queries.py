@@ -1,7 +1,7 @@
 """A server's messages to a client whose query runs in the background."""
 
 import pytest
-from test_credential_holders import asked_by_the_till
+from support.server.credential_requests import asked_by_the_till
 
 from distinv.api import query_builders
 from distinv.wire.messages import IN_PROGRESS, Query, QueryFailed, StatusRequest

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_client_handler import HandlerHarness
+from support.server.handler_harness import HandlerHarness
 from virtual_cluster import log_of, new_network, start
 
 from distinv.entry import NO_BALLOT, NodeId

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from test_namesakes import Site
+from support.server.namesake_site import Site
 
 
 def test_leader_corrects_its_list_without_waiting_for_a_beacon():

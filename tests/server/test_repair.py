@@ -9,6 +9,7 @@ from repair_kit import (
     damage_history,
     damage_level,
     diverge,
+    fail_checks,
     repairs,
     scrub_now,
     tamper,
@@ -265,18 +266,6 @@ def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server
     shop.until(lambda: new.machine.seq == 8, 3 * SECOND)
     shop.until_repaired(victim)
     assert victim.logged("found damage in a snapshot")
-
-
-def fail_checks(server, count):
-    """Make the next checks of a received snapshot fail, as read errors on the server's disk do."""
-    verify, failures = server.snapshots.verify, iter(range(count))
-
-    def verify_or_fail(head):
-        if next(failures, None) is not None:
-            raise StoreDamaged("the snapshot is damaged: database disk image is malformed")
-        verify(head)
-
-    server.snapshots.verify = verify_or_fail
 
 
 @pytest.mark.slow

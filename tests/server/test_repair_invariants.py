@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from repair_kit import Shop, damage_history, diverge, repairs, scrub_now, withdrawn
-from test_repair import fail_checks
+from repair_kit import Shop, damage_history, diverge, fail_checks, repairs, scrub_now, withdrawn
 from virtual_cluster import status
 
 from distinv.api import calls

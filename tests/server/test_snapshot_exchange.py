@@ -4,27 +4,20 @@ from __future__ import annotations
 
 import pytest
 from attrs import define, evolve, field
+from support.server.snapshot_heads import ANNE, BERT, CARL, head
 
 from distinv import config
-from distinv.entry import Ballot, NodeId, Position, SnapshotHead, Voter, VoterSet
+from distinv.entry import NodeId, SnapshotHead
 from distinv.server.store.snapshot_fetch import SnapshotFetch
 from distinv.server.store.snapshot_sender import SnapshotSender
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 TIMING = config.test().timing
 LIMITS = evolve(config.test().limits, snapshot_chunk_bytes=100, snapshot_receivers=2)
-ANNE, BERT, CARL = NodeId(1), NodeId(2), NodeId(3)
 CLIENTS = (NodeId(11), NodeId(12))
 ANY = SnapshotPull(b"", 0, 5)
 """Request from a server that has five entries and no partial snapshot."""
 LATER = 100 * TIMING.snapshot_pace_us
-VOTERS = VoterSet("shop", 7, (Voter(1, "anne"),))
-
-
-def head(index: int, size: int = 250, digest: bytes = b"d" * 16) -> SnapshotHead:
-    ballot = Ballot(1, 1)
-    position = Position(index, ballot, b"h" * 16)
-    return SnapshotHead(position, 1_000, 1, ballot, VOTERS, size, digest)
 
 
 @define

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from attrs import define, evolve, field
-from test_snapshot_exchange import ANNE, BERT, head
+from support.server.snapshot_heads import ANNE, BERT, head
 
 from distinv.config import SECOND, Limits, Timing
 from distinv.entry import SnapshotHead

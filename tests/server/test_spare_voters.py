@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from test_stop_safety import Shop, votes
+from support.server.readiness_cluster import ReadinessCluster, votes
 from virtual_cluster import shown
 
 
@@ -13,7 +13,7 @@ def crash_and_wait_until_missed(shop, absent, observer):
 
 
 def test_only_the_learner_is_not_ready_while_one_of_three_voters_is_down():
-    shop = Shop(4)
+    shop = ReadinessCluster(4)
     shop.open(3)
     (learner,) = [server for server in shop.servers if not votes(server)]
 
@@ -23,7 +23,7 @@ def test_only_the_learner_is_not_ready_while_one_of_three_voters_is_down():
 
 
 def test_only_the_leader_is_not_ready_while_two_of_five_voters_are_down():
-    shop = Shop(5)
+    shop = ReadinessCluster(5)
     shop.open(5)
 
     crash_and_wait_until_missed(shop, shop.followers[:2], shop.leader)

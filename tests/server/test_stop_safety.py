@@ -2,121 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 from attrs import evolve
-from virtual_cluster import MS, CheckedServer, VirtualCluster, first_entry, shown
+from support.server.readiness_cluster import ReadinessCluster, votes
+from virtual_cluster import MS, CheckedServer, first_entry, shown
 
 from distinv.api import calls
-from distinv.core.quorum import is_quorum
+from distinv.config import SECOND
 from distinv.core.reconfiguration import Reconfiguration
-from distinv.runtime.instrumentation import tick_of
-from distinv.telemetry.metrics import ServerMetrics
-from distinv.testing.virtual_hosts import Server
-
-SECOND = 1_000 * MS
-
-
-class Shop(VirtualCluster):
-    """A cluster whose `wait` checks the invariant after every event."""
-
-    def __init__(self, servers: int, *, late: int = 0, seed: int = 1) -> None:
-        super().__init__(servers, late=late, seed=seed)
-        self._metrics = ServerMetrics()
-
-    @property
-    def running(self) -> list[Server]:
-        return [server for server in self.servers if server.alive]
-
-    @property
-    def followers(self) -> list[Server]:
-        return [server for server in self.running if votes(server) and not server.serves]
-
-    def why_not_ready(self, server: Server) -> str:
-        self._metrics.on_events([tick_of(server.engine, 0, {})])
-        return self._metrics.why_not_ready()
-
-    def unready(self) -> list[Server]:
-        return [server for server in self.running if self.why_not_ready(server)]
-
-    def are_all_ready(self) -> bool:
-        return not any(map(self.why_not_ready, self.running))
-
-    def check(self) -> None:
-        running = self.running
-        if len(running) < 3:
-            return
-        for stopped in running:
-            survivors = [server for server in running if server is not stopped]
-            ids = [server.id for server in survivors]
-            for survivor in survivors:
-                # Readiness is checked last, because it costs much more to compute.
-                if not is_quorum(survivor.engine.node.sets, ids):
-                    assert not self.are_all_ready(), (stopped.name, survivor.name)
-                    return
-
-    def wait(self, holds: Callable[[], object], *, ready: list[Server] | None = None) -> None:
-        """Run until `holds()`. The servers in `ready` must stay ready."""
-
-        def step() -> object:
-            self.check()
-            for server in ready or ():
-                assert self.why_not_ready(server) == "", server.name
-            return holds()
-
-        self.until(step)
-
-    def wait_all_ready(self, *, ready: list[Server] | None = None) -> None:
-        self.wait(self.are_all_ready, ready=ready)
-
-    def watch(self, duration_us: int, *, ready: list[Server] | None = None) -> None:
-        end = self.now + duration_us
-        self.wait(lambda: self.now >= end, ready=ready)
-
-    def open(self, voters: int) -> None:
-        """Wait until the cluster has this many voters, and all servers are ready."""
-        self.settle()
-        self.put_mugs()
-        self.wait(lambda: sum(map(votes, self.running)) == voters and self.are_all_ready())
-        self.watch(4 * self.timing.heartbeat_us)
-
-    def replace(self, old: Server, *, number: int | None = None) -> Server:
-        """Crash a server, and start an empty one at once, by default under the same name."""
-        old.crash()
-        new = CheckedServer(self, number or int(old.name[1:]), expect=3)
-        self.servers[self.servers.index(old)] = new
-        new.start()
-        return new
-
-    def remove(self, server: Server) -> None:
-        self.leader.engine.change_vote(server.id, self.now, votes=False)
-        self.leader.wake()
-
-    def sell(self) -> None:
-        assert self.ends(self.till.submit(calls.adjust("mug", 1))).error is None
-
-    def slow_down(self, server: Server) -> None:
-        """Delay everything that the leader sends to `server`, without causing an election."""
-        route = (self.leader.address, server.address)
-
-        def intercept(source, destination, data) -> bool:
-            if (source, destination) != route:
-                return True
-            self.after(100 * MS, self.deliver, source, destination, data)
-            return False
-
-        self.intercept = intercept
-
-
-def votes(server: Server) -> bool:
-    return server.engine.node.is_voter(server.id)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("servers", "voters"), [(3, 3), (4, 3), (5, 5)])
 def test_all_servers_can_be_replaced_in_turn_by_readiness_alone(servers: int, voters: int) -> None:
-    shop = Shop(servers)
+    shop = ReadinessCluster(servers)
     shop.open(voters)
     for old in list(shop.servers):
         shop.replace(old)
@@ -127,7 +26,7 @@ def test_all_servers_can_be_replaced_in_turn_by_readiness_alone(servers: int, vo
 
 @pytest.mark.slow
 def test_voters_stay_ready_while_a_follower_is_replaced() -> None:
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     old, other = shop.followers
     new = shop.replace(old)
@@ -137,7 +36,7 @@ def test_voters_stay_ready_while_a_follower_is_replaced() -> None:
 
 @pytest.mark.slow
 def test_replacement_with_another_name_is_ready_once_the_old_voter_is_removed() -> None:
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     old, other = shop.followers
     new = shop.replace(old, number=9)
@@ -148,7 +47,7 @@ def test_replacement_with_another_name_is_ready_once_the_old_voter_is_removed() 
 
 
 def test_new_voter_waits_until_the_others_know_that_its_vote_is_committed() -> None:
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     old, other = shop.followers
     shop.slow_down(other)
@@ -162,7 +61,7 @@ def test_new_voter_waits_until_the_others_know_that_its_vote_is_committed() -> N
 def test_new_voter_becomes_ready_under_a_leader_that_does_not_report_progress(monkeypatch) -> None:
     """A leader of release 0.4 sends no new list to an idle cluster after a promotion."""
     monkeypatch.setattr(Reconfiguration, "_report_stored_entries", lambda self: None)
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     old, other = shop.followers
     shop.replace(old)
@@ -170,7 +69,7 @@ def test_new_voter_becomes_ready_under_a_leader_that_does_not_report_progress(mo
 
 
 def test_new_voter_is_ready_within_a_few_heartbeats_of_its_promotion() -> None:
-    shop = Shop(3)
+    shop = ReadinessCluster(3)
     shop.open(3)
     new = shop.replace(shop.followers[0])
     shop.wait(lambda: votes(new))
@@ -180,7 +79,7 @@ def test_new_voter_is_ready_within_a_few_heartbeats_of_its_promotion() -> None:
 
 @pytest.mark.slow
 def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
-    shop = Shop(4)
+    shop = ReadinessCluster(4)
     shop.open(3)
     (learner,) = [server for server in shop.servers if not votes(server)]
     shop.leader.crash()
@@ -194,7 +93,7 @@ def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
 def test_learner_is_ready_while_the_voters_have_a_spare(
     servers: int, voters: int, is_ready: bool
 ) -> None:
-    shop = Shop(servers)
+    shop = ReadinessCluster(servers)
     shop.open(voters)
     (learner,) = [server for server in shop.servers if not votes(server)]
     absent, *others = shop.followers
@@ -208,7 +107,7 @@ def test_learner_is_ready_while_the_voters_have_a_spare(
 
 @pytest.mark.slow
 def test_removed_server_is_ready_once_a_learner_has_its_vote() -> None:
-    shop = Shop(4)
+    shop = ReadinessCluster(4)
     shop.open(3)
     removed = shop.followers[0]
     shop.remove(removed)
@@ -219,7 +118,7 @@ def test_removed_server_is_ready_once_a_learner_has_its_vote() -> None:
 
 @pytest.mark.slow
 def test_growing_from_one_voter_to_three() -> None:
-    shop = Shop(0)
+    shop = ReadinessCluster(0)
     first, second, third = shop.servers = [CheckedServer(shop, number) for number in (1, 2, 3)]
     first.start()
     shop.open(1)
@@ -235,7 +134,7 @@ def test_growing_from_one_voter_to_three() -> None:
 @pytest.mark.slow
 def test_first_server_of_a_restored_cluster_can_be_replaced_under_its_own_name() -> None:
     """`restore` does not know the server's name, so the log has another one at first."""
-    shop = Shop(0)
+    shop = ReadinessCluster(0)
     first = CheckedServer(shop, 1, [first_entry(7, {9: 1})], node=1)
     shop.servers = [first, CheckedServer(shop, 2, expect=3), CheckedServer(shop, 3, expect=3)]
     for server in shop.servers:
@@ -248,7 +147,7 @@ def test_first_server_of_a_restored_cluster_can_be_replaced_under_its_own_name()
 
 @pytest.mark.slow
 def test_leader_is_not_ready_while_two_of_five_voters_are_down() -> None:
-    shop = Shop(5)
+    shop = ReadinessCluster(5)
     shop.open(5)
     first, second, *others = shop.followers
     first.crash()
@@ -266,7 +165,7 @@ def test_leader_is_not_ready_while_two_of_five_voters_are_down() -> None:
 
 
 def test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small() -> None:
-    shop = Shop(3, late=3)
+    shop = ReadinessCluster(3, late=3)
     limits = evolve(shop.config.limits, log_keep_entries=2)
     for server in shop.servers:
         server.config = evolve(shop.config, limits=limits)
@@ -286,7 +185,7 @@ def test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small() ->
 
 @pytest.mark.slow
 def test_readiness_does_not_flap_under_load() -> None:
-    shop = Shop(4)
+    shop = ReadinessCluster(4)
     shop.open(3)
     shop.followers[0].sync_us = 200 * MS
     for _ in range(50):

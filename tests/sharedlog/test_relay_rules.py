@@ -7,7 +7,7 @@ import pytest
 from attrs import evolve
 from support.configs import with_timing
 from support.polling import eventually
-from test_shared_log_servers import client_at, shop, short_log
+from support.sharedlog.relay_cluster import client_at, shop, short_log
 
 from distinv.config import SECOND
 from distinv.runtime import driver

@@ -6,7 +6,7 @@ from functools import partial
 import anyio
 import pytest
 from attrs import evolve
-from test_shared_log_servers import client_at
+from support.sharedlog.relay_cluster import client_at
 
 from distinv import VersionMismatch
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3

@@ -29,3 +29,6 @@ class Shop(InventoryStore):
 
     def count(self, quantity, **options):
         return self.set_on_hand("A", quantity, force=True, reason="count", **options)
+
+
+NINE, TEN = at(9).isoformat(), at(10).isoformat()

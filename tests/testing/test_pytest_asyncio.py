@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from test_pytest_plugin import loading_the_plugin, run_pytest
+from support.testing.pytest_runs import loading_the_plugin, run_pytest
 
 pytest.importorskip("pytest_asyncio", minversion="1.4")
 

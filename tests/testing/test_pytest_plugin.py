@@ -14,6 +14,7 @@ from typing import Any
 import anyio
 import pytest
 from support.polling import eventually
+from support.testing.pytest_runs import ROOT, loading_the_plugin, run_pytest
 
 from distinv import (
     InsufficientStock,
@@ -31,7 +32,6 @@ from distinv.testing import MemoryCluster, jumping_clock, pytest_plugin
 from distinv.testing.cluster import CutNetwork, quick
 from distinv.transport.api import TransportContext
 
-ROOT = Path(__file__).parents[2]
 DOCUMENT = ROOT / "docs" / "use/frameworks.md"
 
 pytestmark = pytest.mark.anyio
@@ -286,19 +286,6 @@ async def test_network_drops_datagrams_across_a_partition() -> None:
 # --- the installed plugin ---------------------------------------------------------------------
 
 
-def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run pytest in a separate project that imports distinv like an installed package."""
-    unused = ("-pno:cacheprovider", "-pno:hypothesispytest", "-pno:schemathesis", "-pno:xdist")
-    return subprocess.run(
-        [sys.executable, "-W", "error", "-m", "pytest", *unused, *arguments],
-        cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-
 @pytest.mark.slow
 def test_fixture_examples_in_the_manual_pass(tmp_path: Path) -> None:
     """Run the application examples. The examples of the plugin suites are tested elsewhere."""
@@ -318,15 +305,6 @@ def test_pytest_lists_the_fixtures_with_descriptions(tmp_path: Path) -> None:
     for name in ("distinv_backend", "distinv_cluster", "distinv_network"):
         assert name in ran.stdout
     assert "A running three-server" in ran.stdout
-
-
-def loading_the_plugin() -> list[str]:
-    """Return the pytest arguments that load the plugin if its entry point is not installed."""
-    from importlib.metadata import entry_points
-
-    if any(entry.name == "distinv" for entry in entry_points(group="pytest11")):
-        return []
-    return ["-p", "distinv.testing.pytest_plugin"]
 
 
 def test_pytest_entry_point_names_the_plugin() -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.testing.torture_histories import call, done, lines, valid_history
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -207,7 +208,6 @@ def test_check_option_cannot_be_combined_with_campaign_options(
 def test_check_option_reports_whether_servers_were_compared(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    from test_torture_checker import valid_history
 
     path = tmp_path / "history.jsonl"
     for calls, compared in ((valid_history(), True), (valid_history()[:-1], False)):
@@ -427,7 +427,6 @@ def _command_lines() -> list[str]:
 @pytest.mark.slow
 def test_checker_handles_a_long_history() -> None:
     """A quadratic checker would take minutes for these 20,000 calls."""
-    from test_torture_checker import call, done, lines
 
     calls = [call("desk", (0, 1), "put_item", {"sku": "a"}, done(1), 1)]
     rows = []
