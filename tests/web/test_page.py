@@ -186,7 +186,7 @@ async def test_late_movement_is_shown_as_already_counted(shop):
     html = await shop.text(MUG)
     moves = [(row[1], *row[4:]) for row in cells(html, "history")[1:3]]
     assert moves == [("Shipped", "−2", "3"), ("Already counted", "+2", "5")]
-    assert "between −2 and 3" in html  # The sale also precedes the first delivery.
+    assert "between 0 and 5" in html
     assert "Shipped · Already counted" in await shop.text("/")
 
 

@@ -155,3 +155,26 @@ def test_chart_marks_a_stocktake_when_it_was_counted(store, clock):
     store.purchase({"MUG": 20}, occurred_at=ago(20))
     store.apply_count(stocktake)
     assert charted(store) == ([100, 80, 70, 65], [(ago(10), 70)])
+
+
+def test_chart_starts_with_the_opening_stock_if_sales_are_dated_before_it(store):
+    store.put_location("york", sellable=True)
+    store.transfer({"MUG": 50}, "main", "york")
+    store.purchase({"MUG": 20}, location="york", occurred_at=ago(70))
+    store.purchase({"MUG": 5}, location="york", occurred_at=ago(65))
+    assert charted(store) == ([100, 80, 75, 75, 75], [])
+
+
+def test_chart_adds_earlier_sales_to_an_opening_count(clock):
+    with InventoryStore(clock=clock) as store:
+        store.put_item("MUG")
+        store.set_on_hand("MUG", 70, reason="count", force=True, occurred_at=ago(61))
+        store.purchase({"MUG": 30}, occurred_at=ago(70))
+        assert charted(store) == ([100, 70, 70], [(ago(61), 70)])
+
+
+def test_chart_keeps_a_shortfall_before_the_opening_of_another_location(store):
+    store.purchase({"MUG": 105}, happened=True)
+    store.put_location("york")
+    store.receive({"MUG": 50}, location="york")
+    assert curve_of(store.ledger(newest_first=True).items, store.list_levels()).lowest == -5

@@ -58,6 +58,8 @@ def curve_of(
     totals = [_stock_after(entries, levels) - sum(changes[step] for step in steps)]
     for step in steps:
         totals.append(totals[-1] + changes[step])
+    if not has_older:
+        _backdate_openings(totals, steps, timeline.openings)
     start = steps[0].at
     end = steps[-1].at
     bottom = min(0, *totals)
@@ -77,6 +79,26 @@ def curve_of(
     return Curve(f"{path}H100", min(totals), max(totals), start, end, y_of(0), marks)
 
 
+def _backdate_openings(totals: list[int], steps: list[_Step], openings: dict[str, _Step]) -> None:
+    """Start the curve with a location's first stock if older sales, entered later, needed it.
+
+    A shop enters its stock first, and then imports past sales. The goods were there all along.
+    `totals[n]` is the stock before `steps[n]`.
+    """
+    before = totals[0]
+    for index, opening in enumerate(steps):
+        units = totals[index + 1] - totals[index]
+        if units <= 0 or opening not in openings.values():
+            continue
+        earlier = zip(steps[:index], totals[1:], strict=False)
+        if any(step.seq > opening.seq and after < 0 for step, after in earlier):
+            for position in range(index + 1):
+                totals[position] += units
+    if totals[0] != before:
+        steps.insert(0, _Step(steps[0].at, 0))
+        totals.insert(0, before)
+
+
 class _Timeline:
     """Places entries so that the curve passes through each count, and ends at today's stock."""
 
@@ -87,6 +109,8 @@ class _Timeline:
         self.counts: set[tuple[_Step, str]] = set()
         """The step and the location of each count that has not been undone."""
         self._undone: set[tuple[_Step, str]] = set()
+        self.openings: dict[str, _Step] = {}
+        """The step of each location's first entry."""
 
     def changes(self) -> Counter[_Step]:
         changes: Counter[_Step] = Counter()
@@ -97,6 +121,7 @@ class _Timeline:
                 unabsorbed[booking] += entry.delta
             elif entry.kind != "shortfall":
                 step = self._place(entry)
+                self.openings.setdefault(entry.location, step)
                 changes[step] += entry.delta
                 if count := min(self._counts_after(step, entry.location), default=None):
                     # The count contains the movement. If no "already counted" entry cancels it,
