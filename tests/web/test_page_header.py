@@ -14,6 +14,8 @@ from support.page_forms import forms_in
 
 from distinv import LiveStock, new_key
 from distinv.credentials import make_claims
+from distinv.errors import OutcomeUnknown
+from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app
 from distinv.wire.keyring import make_credential
@@ -139,6 +141,7 @@ async def enter(tab, form, kind, quantity, time):
     assert form.times, f"{form.address} has no time"
     values = {name: quantity for name in form.fields if name.startswith(("quantity", "total"))}
     values |= dict.fromkeys(form.times, time)
+    values |= {name: "R-1" for name in ("reference", "delivery_note") if name in form.fields}
     if form.id == "upload":
         file = f"sku,quantity\nMUG,{quantity}\n"
         if kind == "orders":
@@ -146,7 +149,7 @@ async def enter(tab, form, kind, quantity, time):
         await form.submit(tab, file, kind=kind, **values)
         await tab.form("book").submit(tab)
     elif form.id == "draft":
-        values |= {"kind": kind, "destination": "york", "reason": "damaged", "reference": "R-1"}
+        values |= {"kind": kind, "destination": "york", "reason": "damaged"}
         await form.submit(tab, code="MUG\n" * quantity, do="book", **values)
     else:
         await form.submit(tab, code="MUG", **values)
@@ -156,7 +159,7 @@ async def enter(tab, form, kind, quantity, time):
 @pytest.mark.slow
 async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf(client, tab):
     await client.purchase({"MUG": 5}, location="leeds", occurred_at=tab.ago(500))
-    await client.reserve({"MUG": 1}, location="leeds")
+    await client.reserve({"MUG": 1}, location="leeds", reference="R-1")
     stocktake = await client.open_count(location="leeds")
     bookings = await find_bookings(tab)
     assert len(bookings) >= 15
@@ -176,7 +179,8 @@ async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf
             shelf = 18
         elif kind in ("scan", "count:1"):
             await enter(tab, form, f"count:{stocktake.id}", 20, tab.typed(hours - 1))
-            await client.apply_count(stocktake.id)
+            await tab.open(f"/ui/stocktake?id={stocktake.id}&show=review")
+            await tab.form("apply").submit(tab, reference="R-1")
             stocktake = await client.open_count(location="leeds")
             shelf = 18
         else:  # A mug moved before the count.
@@ -185,7 +189,9 @@ async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf
         if kind == "move":
             at_york += 1
         assert await mugs(client) == [1, shelf, at_york], (path, kind)
-        assert (await client.ledger(since=sale.seq + 1, location="leeds")).items, (path, kind)
+        entries = (await client.ledger(since=sale.seq + 1, location="leeds")).items
+        assert entries, (path, kind)
+        assert entries[0].reference == ("A1" if kind == "orders" else "R-1"), (path, kind)
 
 
 @pytest.mark.parametrize("shown", ["york", ""])
@@ -268,3 +274,143 @@ async def test_sale_from_an_older_tab_ignores_the_hidden_time_of_a_delivery(clie
     form = f"kind=sale&location=york&code=MUG&do=book&arrived_at={tab.typed(1)}"
     await tab.open("/ui/scan", "POST", body=form.encode())
     assert await mugs(client) == [1, 50, 6]
+
+
+async def preview(tab, file, kind="receive", workplace="york", **header):
+    await tab.open(f"/ui/files?location={workplace}")
+    return await tab.form("upload").submit(tab, file, kind=kind, **header)
+
+
+async def references(client):
+    return [entry.reference async for entry in client.iter_ledger() if entry.reference]
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust", "set"])
+async def test_upload_with_a_reference_is_in_history_and_can_be_undone(client, tab, kind):
+    file = "sku,quantity,location,reference\nMUG,2,york,\nMUG,3,leeds,OWN\n"
+    assert "<i>" not in await preview(tab, file, kind, reference="<i>DN-7")
+    await tab.form("book").submit(tab)
+    undo = tab.form("undo")
+    assert await references(client) == ["<i>DN-7", "OWN"]
+    assert "&lt;i&gt;DN-7" in await tab.open("/ui/history?location=york")
+    await undo.submit(tab)
+    assert await mugs(client) == [1, 50, 50]
+
+
+@pytest.mark.parametrize(("first", "second"), [("A", "B"), ("A", ""), ("", "B")])
+@pytest.mark.slow
+async def test_interrupted_upload_is_completed_under_another_reference(
+    client, tab, monkeypatch, first, second
+):
+    begin = batches.BatchImport._begin
+
+    async def fail_second_batch(job, batch, no_op=None):
+        if batch.number == 2:
+            raise OutcomeUnknown("No response.")
+        return await begin(job, batch, no_op)
+
+    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    file = "sku,quantity,reference\nMUG,1,OWN\nMUG,2,\nMUG,4,\n"
+    await preview(tab, file, reference=first)
+    with monkeypatch.context() as patch:
+        patch.setattr(batches.BatchImport, "_begin", fail_second_batch)
+        assert "interrupted" in await tab.form("book").submit(tab)
+    assert "was booked before" in await preview(tab, file, reference=second)
+    assert "Booked: 1 line." in await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 50, 57]
+
+
+@pytest.mark.slow
+async def test_longest_reference_fits_a_full_batch(tab):
+    lines = [f"ITEM-{number},7,{'n' * 200}\n" for number in range(500)]
+    await preview(tab, "sku,on_hand,note\n" + "".join(lines), "set", reference="\N{PACKAGE}" * 255)
+    assert "Booked: 500 lines." in await tab.form("book").submit(tab)
+
+
+@pytest.mark.slow
+async def test_upload_says_if_its_reference_is_unused_or_invalid(client, tab):
+    file = "order,sku,quantity\nA1,MUG,2\n"
+    assert 'id="problem"' in await preview(tab, file, "orders", reference="x" * 256)
+    assert "“DN-7” is not used" in await preview(tab, file, "orders", reference="DN-7")
+    await tab.form("book").submit(tab)
+    assert await references(client) == ["A1"]
+
+
+@pytest.mark.parametrize("workplace", ["york", ""])
+@pytest.mark.parametrize(
+    ("kind", "file", "stock"),
+    [
+        ("receive", "sku,quantity,location\nMUG,3,leeds\nMUG,2,\n", [1, 53, 52]),
+        ("set", "sku,on_hand,location\nMUG,3,leeds\nMUG,2, \n", [1, 3, 2]),
+        ("orders", "order,sku,quantity,location\nA1,MUG,3,leeds\nA2,MUG,2,\n", [1, 47, 48]),
+    ],
+    ids=["receive", "set", "orders"],
+)
+async def test_blank_location_cell_takes_the_header_or_asks(
+    client, tab, workplace, kind, file, stock
+):
+    await preview(tab, file, kind, workplace)
+    if not workplace:
+        assert "Some lines name no location" in tab.html
+        assert 'value="book"' not in tab.html
+        await tab.form("location").submit(tab, location="york")
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == stock
+
+
+@pytest.mark.slow
+async def test_blank_location_in_another_programs_file_is_rejected(client, tab):
+    """Such a gap often means "as above", so the workplace would be a guess."""
+    file = "Code,Stock,Warehouse\nMUG,3,leeds\nMUG,2,\n"
+    assert "The location is missing" in await preview(tab, file, "set")
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 3, 50]
+
+
+async def test_time_and_reference_of_an_upload_can_be_changed_in_the_preview(client, tab):
+    await client.purchase({"MUG": 2}, location="york", occurred_at=tab.ago(3))
+    await preview(tab, "sku,on_hand\nMUG,20\n", "set", arrived_at=tab.typed(1), reference="old")
+    outdated = tab.form("book")
+    assert "in the past" in await tab.form("header").submit(tab, arrived_at="soon")
+    await tab.form("header").submit(tab, arrived_at=tab.typed(5))
+    await tab.form("header").submit(tab, reference="new")
+    await outdated.submit(tab)
+    assert await mugs(client) == [1, 50, 48]
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 50, 18]
+    assert await references(client) == ["new"]
+
+
+@pytest.mark.slow
+async def test_delivery_file_of_three_minutes_ago_waits_until_a_count_can_absorb_it(client, tab):
+    await client.set_on_hand("MUG", 52, location="york", reason="count", force=True)
+    await preview(tab, "sku,quantity\nMUG,2\n", arrived_at=tab.typed(3 / 60))
+    refusal = await tab.form("book").submit(tab)
+    await anyio.sleep(60 * int(re.search(r"Book again in (\d) min", refusal)[1]))
+    assert "Booked: 1 line." in await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 50, 52]
+
+
+@pytest.mark.slow
+async def test_count_sheet_of_three_minutes_ago_keeps_the_sale_since(client, tab):
+    await client.purchase({"MUG": 2}, location="york")
+    await preview(tab, "sku,on_hand\nMUG,20\n", "set", arrived_at=tab.typed(3 / 60))
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == [1, 50, 18]
+
+
+@pytest.mark.slow
+async def test_order_and_undone_upload_warn_only_of_their_own_locations(client, tab):
+    def warnings():
+        return [link for link in tab.links() if link.startswith("/ui/claims")]
+
+    order = await client.reserve({"MUG": 1}, location="leeds")
+    await client.commit(order)
+    await client.purchase({"MUG": 60}, location="leeds", happened=True)
+    for location, expected in ("york", []), ("leeds", ["/ui/claims?location=leeds"]):
+        await preview(tab, "sku,quantity\nMUG,2\n", workplace=location)
+        await tab.form("book").submit(tab)
+        await tab.form("undo").submit(tab)
+        assert warnings() == expected
+    await tab.open(f"/ui/order?id={order.id}&location=york")
+    assert warnings() == ["/ui/claims?location=leeds&workplace=york"]

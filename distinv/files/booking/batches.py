@@ -91,13 +91,15 @@ class Batch:
     A rerun may apply a part twice where that is harmless: for items, and for a `set` import without
     an id. Other batches leave a mark, see `SPLIT`.
     """
+    reference: str = ""
+    """The reference of the rows that state none. It must not affect which rows form a batch."""
 
     def halves(self) -> list[Batch]:
         """Split in the middle, into parts with keys of their own."""
         middle = len(self.rows) // 2
         return [
-            Batch(self.number, self.rows[:middle], self.part + "a"),
-            Batch(self.number, self.rows[middle:], self.part + "b"),
+            evolve(self, rows=self.rows[:middle], part=self.part + "a"),
+            evolve(self, rows=self.rows[middle:], part=self.part + "b"),
         ]
 
     def stable_halves(self) -> list[Batch]:
@@ -112,7 +114,9 @@ class Batch:
         for row in self.rows:
             first_line = first_lines.setdefault(key_of(row), row.line)
             halves["b" if first_line & bit else "a"].append(row)
-        return [Batch(self.number, rows, self.part + name) for name, rows in halves.items() if rows]
+        return [
+            evolve(self, rows=rows, part=self.part + name) for name, rows in halves.items() if rows
+        ]
 
     def increases_first(self) -> Batch:
         """Return the batch with its decreases last, so that they can use the added stock."""
@@ -197,7 +201,7 @@ class BatchImport(Import):
             active = [row for row in chunk if row.line not in self.tally.ignored]
             kept = [row for row in active if row.line not in self.tally.rejected]
             if kept or (active and self.tally.keeps_problems):
-                yield Batch(number, kept)
+                yield Batch(number, kept, reference=self._run.reference)
 
     def pending_rows(self) -> Iterator[ImportRow]:
         """Yield the rows that could still be dated. A rerun must repeat its first run exactly."""
@@ -253,7 +257,8 @@ class BatchImport(Import):
         rows = batch.rows
         if not self._run.has_keys:
             rows = [_with_harmless_note(row) for row in rows]
-        ops = self.kind.ops(rows, Metadata(note=note_of_import(self.import_id)))
+        common = Metadata(reference=batch.reference, note=note_of_import(self.import_id))
+        ops = self.kind.ops(rows, common)
         if self.kind.name != "items":
             return ops
         with_details: list[Op] = []
@@ -532,7 +537,8 @@ class BatchImport(Import):
     def _is_command_of(self, batch: Batch, earlier: PastCommand) -> bool:
         """Return whether a command came from this batch, in either order that `send` tries."""
         return any(
-            earlier.was_sent_as(self._command(variant).operations)
+            earlier.was_sent_as(self._command(evolve(variant, reference=reference)).operations)
+            for reference in _default_references(batch, earlier)
             for variant in (batch, batch.increases_first(), _with_undated_counts(batch, earlier))
         )
 
@@ -545,6 +551,19 @@ class BatchImport(Import):
         )
         for row in batch.rows:
             self.tally.reject(row.line, IdempotencyKeyReused.code, message)
+
+
+def _default_references(batch: Batch, earlier: PastCommand) -> list[str]:
+    """Return the references that an earlier run may have given to the rows without one.
+
+    A file is the same file, whichever reference was typed for it.
+    """
+    references = {""}
+    level = next((key_of(row) for row in batch.rows if not row.about.reference), None)
+    for effect in earlier.effects:
+        if level in _affected_levels([effect]):
+            references.add(effect.about.reference)
+    return sorted(references)
 
 
 def _with_undated_counts(batch: Batch, earlier: PastCommand) -> Batch:

@@ -51,7 +51,7 @@ ATTEMPTS_MAX = 6
 
 @frozen(kw_only=True)
 class RunOptions:
-    """The arguments of `import_file` that are not `ReadingOptions`."""
+    """The arguments of `import_file` that are not `ReadingOptions`, and two for uploads."""
 
     kind: str
     layout: Layout | str | os.PathLike[str] | None
@@ -62,6 +62,10 @@ class RunOptions:
     in_units: bool | None
     count: int | Count | None
     refused_to: str | os.PathLike[str] | None
+    reference: str = ""
+    """The reference of the rows that state none. An import of orders ignores it."""
+    needs_locations: bool = False
+    """Whether a row without a location raises LocationMissing, instead of going to `main`."""
 
     @property
     def has_keys(self) -> bool:
@@ -78,6 +82,8 @@ class Import(ABC):
         self._table = table
         if kind.wanted.subject == "stock" and table.options.negative_stock == "zero":
             kind = evolve(kind, counts_negative_as_zero=True)
+        if run.needs_locations and kind.count is None:
+            kind = evolve(kind, location="")
         self.kind = kind
         self._run = run
         if run.import_id:

@@ -84,6 +84,10 @@ class NothingToDo(Exception):
     """Raised for a row that has no effect, with a reason such as "without a quantity"."""
 
 
+class LocationMissing(Exception):
+    """Raised for a row without a location, if the import has no default for it."""
+
+
 # --- cell values ------------------------------------------------------------------------------
 
 
@@ -344,12 +348,12 @@ class FileKind:
     count: int | None = None
     """Id of the stocktake that the rows belong to."""
     location: str = MAIN
-    """Location of the rows that name none. A stocktake allows no other."""
+    """Location of the rows that name none, or "" if all must. A stocktake allows no other."""
     counts_negative_as_zero: bool = False
     """Whether negative stock is valid. It becomes 0 later, after a level's lots are added up."""
 
     def read(self, row: Row) -> ImportRow:
-        """Parse a row. Raises NothingToDo or InvalidRequest."""
+        """Parse a row. Raises NothingToDo, LocationMissing or InvalidRequest."""
         if self.name == "items":
             return _read_item(row)
         values = row.values
@@ -373,6 +377,8 @@ class FileKind:
         else:
             quantity, written = amount_of(cell, column)
         location = _text(row, "location") or self.location
+        if not location:
+            raise LocationMissing
         rules.check_sku(sku)
         if location != self.location:
             if self.count is not None:

@@ -89,9 +89,7 @@ async def _order(visit: Visit) -> Response:
         pages=pages,
         goods=_goods_of(lines),
         is_short=any(line.is_short for line in lines),
-        lacks_oversold_goods=any(
-            line.missing and visit.is_oversold(line.item.sku, line.location) for line in lines
-        ),
+        oversold_at=_oversold_locations(visit, lines),
         may_advance=order.state in _OPEN and visit.may("sell", locations),
     )
 
@@ -287,6 +285,15 @@ def _lines_of(visit: Visit, order: Reservation) -> list[OrderLine]:
         )
         lines.append(line)
     return lines
+
+
+def _oversold_locations(visit: Visit, lines: list[OrderLine]) -> list[str]:
+    """Return the locations at which the order's goods are sold, but not in the books."""
+    locations = set()
+    for line in lines:
+        if line.is_short or (line.missing and visit.is_oversold(line.item.sku, line.location)):
+            locations.add(line.location)
+    return sorted(locations)
 
 
 def _quantities(lines: Iterable[Line]) -> dict[tuple[str, str], int]:

@@ -205,7 +205,12 @@ async def change(visit: Visit) -> Response:
 
 async def _apply(visit: Visit, number: int) -> Response:
     """Book the differences, unless they have changed since the visitor reviewed them."""
-    apply = partial(visit.client.apply_count, number, idempotency_key=visit.form.get("key"))
+    apply = partial(
+        visit.client.apply_count,
+        number,
+        reference=header.reference(visit),
+        idempotency_key=visit.form.get("key"),
+    )
     version = visit.number("version") if "version" in visit.query else None
     try:
         receipt = await apply(if_version=version)

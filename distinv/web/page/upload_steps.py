@@ -22,7 +22,11 @@ from distinv.api.history.reading import (
     latest_seq,
 )
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
+from distinv.files.booking.importing import RunOptions
 from distinv.files.booking.undo import undo_import
+from distinv.files.import_export import import_file
+from distinv.files.reading.import_rows import LocationMissing
+from distinv.files.reading.options import ReadingOptions
 from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.outcomes import Accepted
@@ -42,6 +46,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     upload.questions = ()
     upload.problem = ""
     upload.earlier_location = ""
+    upload.has_blank_location = False
     kind = upload.options["kind"]
     # Lists overwrite, so a new upload of the same file is meant to take effect again. Orders are
     # recognized by their references, and with a shared id, Undo would reach an earlier upload too.
@@ -52,6 +57,8 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
             report = await _follow_earlier_orders(visit, upload, report)
     except AnswerNeeded as error:
         upload.questions = error.questions
+    except LocationMissing:
+        upload.has_blank_location = True
     except (InvalidRequest, NotFound) as error:
         upload.problem = text_of(error)
     else:
@@ -197,14 +204,22 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
         if dry_run:  # A booking reads the file exactly as its preview did.
             locations = [location.name for location in await visit.client.list_locations()]
             await anyio.to_thread.run_sync(_open, upload, path, locations)
-        report = await visit.client.import_file(
-            path,
+        options = dict(upload.options)
+        run = RunOptions(
+            kind=options.pop("kind"),
+            count=options.pop("count", None),
+            layout=options.pop("layout", None),
+            in_units=options.pop("in_units", None),
             import_id=upload.import_id,
             on_error="skip",
             dry_run=dry_run,
             refused_to=rest,
-            **upload.options,
+            progress=None,
+            reference=upload.reference if upload.takes_reference else "",
+            # Without any column of locations, the preview asks anyway, beside its other questions.
+            needs_locations=dry_run and upload.asks_location and not upload.lacks_location,
         )
+        report = await import_file(backend_of(visit.client), path, ReadingOptions(**options), run)
         upload.review.show_roles_of(report.layout)
         upload.rejected = None
         if report.refused:

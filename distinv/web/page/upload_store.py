@@ -49,6 +49,12 @@ class UploadedFile:
         """Whether the form's location was left open, so that `main` would be a guess."""
         self.occurred_at: datetime | None = None
         """The typed time, for the lines that state none."""
+        self.reference = ""
+        """The typed reference, for the lines that state none."""
+        self.typed_time: dict[str, str] = {}
+        """The form fields of `occurred_at`, which are in the browser's time zone."""
+        self.has_blank_location = False
+        """Whether the preview stopped at an empty cell in the file's column of locations."""
         self.uploaded_at = datetime.now(UTC)
         self.content: StoredFile | None = content
         """The file, until it is booked."""
@@ -96,8 +102,15 @@ class UploadedFile:
         return arguments | {"occurred_at": self.occurred_at}
 
     @property
+    def takes_reference(self) -> bool:
+        """Whether the reference applies. Orders have their own, and other files move no stock."""
+        return self.review.options["kind"] in ("receive", "adjust", "set")
+
+    @property
     def lacks_location(self) -> bool:
         """Whether neither the visitor nor the file has said where the goods are."""
+        if self.has_blank_location:
+            return True
         review = self.review
         if not self.asks_location or review.layout is None or review.layout.location:
             return False

@@ -9,12 +9,19 @@ from typing import Any
 
 from starlette.responses import Response
 
-from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
+from distinv.errors import (
+    DistinvError,
+    InvalidRequest,
+    OutcomeUnknown,
+    PermissionDenied,
+    Unavailable,
+)
 from distinv.files.doubts import stays_checked
 from distinv.files.orders.booking import RECORDS_CANCELLATIONS
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.files.reviewing.review import notes_without
+from distinv.inventory.protocol.commands import Metadata, check_metadata
 from distinv.model import Count
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
@@ -79,7 +86,7 @@ class _Uploads:
                     raise FormError(
                         visit.language("Too many files are waiting to be booked. Try again later.")
                     )
-        except (FormError, RequestError) as error:
+        except (FormError, InvalidRequest, RequestError) as error:
             visit.fail(error)
             return await self.files(visit)
         response = await self._act(visit, upload, "check")
@@ -164,9 +171,18 @@ async def _read_upload(visit: Visit) -> UploadedFile:
     upload = UploadedFile(
         name[-_NAME_CHARS_MAX:], content, _chosen_kind(visit), layouts_of(visit.claims)
     )
-    upload.occurred_at = header.time(visit)
+    _take_header(visit, upload)
     _take_location(visit, upload)
     return upload
+
+
+def _take_header(visit: Visit, upload: UploadedFile) -> None:
+    """Apply the form's time and reference, or neither. Raises FormError or InvalidRequest."""
+    reference = header.reference(visit) or ""
+    check_metadata(Metadata(reference=reference))
+    upload.occurred_at = header.time(visit)
+    upload.typed_time = {name: visit.form.get(name, "") for name in ("arrived_at", "utc_offset")}
+    upload.reference = reference
 
 
 def _take_location(visit: Visit, upload: UploadedFile) -> None:
@@ -207,6 +223,8 @@ async def _step(visit: Visit, upload: UploadedFile, action: str, store: UploadSt
         upload.restart(_chosen_kind(visit))
     elif action == "answer":
         _take_answers(visit, upload)
+    elif action == "header":
+        _take_header(visit, upload)
     elif action == "location":
         _take_location(visit, upload)
     elif action == "columns":
@@ -250,8 +268,17 @@ async def _render(visit: Visit, upload: UploadedFile) -> Response:
         doubts=upload.report.doubts if upload.report else (),
         notes=notes_without(questions, upload.report) if upload.report else (),
         has_cancellations=upload.report and RECORDS_CANCELLATIONS in upload.report.notes,
+        oversold_at=_oversold_locations(visit, upload),
         **choices,
     )
+
+
+def _oversold_locations(visit: Visit, upload: UploadedFile) -> list[str]:
+    """Return those locations of an undone file at which goods are sold, but not in the books."""
+    if upload.state != "undone" or upload.report is None:
+        return []
+    locations = list(upload.report.totals) or [visit.location]  # A resumed import has no totals.
+    return [name for name in locations if visit.stock.copy.has_oversold_goods(name)]
 
 
 async def _choices(visit: Visit) -> dict[str, Any]:

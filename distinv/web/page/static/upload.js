@@ -9,11 +9,13 @@ document.addEventListener("submit", (event) => {
 addEventListener("pageshow", () => (byId("working").hidden = true));
 
 // The preview no longer shows what the visitor has chosen, so it must not be booked.
-byId("columns")?.addEventListener("change", () => {
+function requireNewPreview({ currentTarget: section }) {
   const outdated = "#decision [value=book] ~ button, #questions button";
   for (const button of document.querySelectorAll(outdated)) button.disabled = true;
-  byId("columns").querySelector("button").classList.remove("plain");
-});
+  section.querySelector("button").classList.remove("plain");
+}
+byId("columns")?.addEventListener("change", requireNewPreview);
+byId("upload-header")?.addEventListener("input", requireNewPreview);
 byId("questions")?.addEventListener("change", () => {
   // Only doubts have a preselected answer, which booking would confirm instead of the chosen one.
   if (!byId("questions").querySelector("[checked]:not(:checked)")) return;
