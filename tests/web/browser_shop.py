@@ -6,13 +6,15 @@ suspended, and the clocks of each phone are moved by the same amount.
 
 from __future__ import annotations
 
+import os
 import shutil
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 from anyio.from_thread import start_blocking_portal
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import expect, sync_playwright
 from served import served
 from starlette.responses import Response
 
@@ -34,6 +36,7 @@ IN_BROWSER = [
     pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
 ]
 KEY = new_key()
+SCREEN = {"width": 390, "height": 844}
 _CHEAP_RENDERING = ["--disable-gpu", "--disable-software-rasterizer"]
 
 _PHONE_SCRIPT = """
@@ -144,6 +147,29 @@ class Phone:
 
     def is_at(self, path):
         return urlsplit(self.page.url).path == path
+
+
+class Clerk(Phone):
+    """A person at one branch. `DISTINV_SCREENSHOTS` names a folder for pictures of their views."""
+
+    def __init__(self, page, url, branch):
+        super().__init__(page, url)
+        self._branch = branch
+
+    def click(self, text):
+        self.page.locator("a, button").get_by_text(text, exact=True).first.click()
+        self.page.wait_for_load_state()
+
+    def look(self, name):
+        """Check that the view fits the phone and names the branch."""
+        if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+            self.page.screenshot(path=Path(folder, f"{self._branch}-{name}.png"))
+        assert self.page.evaluate("document.documentElement.scrollWidth") <= SCREEN["width"]
+        assert self.read("#chosen-location") == [self._branch]
+
+    def book(self, button, notice="Booked"):
+        self.click(button)
+        expect(self.page.locator("#booked")).to_contain_text(notice)
 
 
 class Shop:

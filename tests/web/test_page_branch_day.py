@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
-from browser_shop import IN_BROWSER, Browser, Phone, launch, open_shop
+from browser_shop import IN_BROWSER, SCREEN, Browser, Clerk, launch, open_shop
 from playwright.sync_api import expect, sync_playwright
 
 from distinv import Line
@@ -19,7 +17,6 @@ expect.set_options(timeout=30_000)
 STORES = [f"Store {number}" for number in range(1, 151)]
 BRANCH = "Store 87"
 SIZES = ["TEE-S", "TEE-M", "TEE-L"]
-SCREEN = {"width": 390, "height": 844}
 ZONE = "Asia/Kolkata"
 
 
@@ -41,23 +38,6 @@ def shop(browser, tmp_path, monkeypatch):
         shop.client.receive([Line(sku, 10, store) for sku in [*SIZES, "BOWL"] for store in STORES])
         shop.stock_up({"BAG": 1})
         yield shop
-
-
-class Clerk(Phone):
-    def click(self, text):
-        self.page.locator("a, button").get_by_text(text, exact=True).first.click()
-        self.page.wait_for_load_state()
-
-    def look(self, name):
-        """Check that the view fits the phone and names the branch."""
-        if folder := os.environ.get("DISTINV_SCREENSHOTS"):
-            self.page.screenshot(path=Path(folder, f"branch-{name}.png"))
-        assert self.page.evaluate("document.documentElement.scrollWidth") <= SCREEN["width"]
-        assert self.read("#chosen-location") == [BRANCH]
-
-    def book(self, button, notice="Booked"):
-        self.click(button)
-        expect(self.page.locator("#booked")).to_contain_text(notice)
 
 
 def correct_an_item(clerk):
@@ -129,13 +109,13 @@ def test_day_in_one_branch_books_nothing_elsewhere(browser, shop):
     context = browser.new_context(viewport=SCREEN, timezone_id=ZONE)
     errors = []
     context.on("weberror", lambda error: errors.append(error.error))
-    clerk = Clerk(context.new_page(), shop.url)
+    clerk = Clerk(context.new_page(), shop.url, BRANCH)
     clerk.open("/ui/scan")  # The tab now has an empty list without a location.
     clerk.click("All locations")
     assert clerk.read("#locations a") == ["All locations", "main", *STORES]
     clerk.click(BRANCH)
 
-    other_tab = Clerk(context.new_page(), shop.url)
+    other_tab = Clerk(context.new_page(), shop.url, BRANCH)
     other_tab.open("/ui/scan")
     assert other_tab.read("#chosen-location") == [BRANCH]
     other_tab.enter("location", "Store 2")

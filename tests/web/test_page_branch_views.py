@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import csv
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 
+import anyio
 import pytest
 from asgi_caller import Caller
 
-from distinv import LiveStock
-from distinv.testing import jumping_clock
+from distinv import LiveStock, PartitionedClient, Till
+from distinv.api.history.movements import MovementReader
+from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app
 from distinv.web.page import reordering
 
@@ -39,8 +42,8 @@ async def client(distinv_cluster):
         yield client
 
 
-@pytest.fixture
-async def get(client):
+@asynccontextmanager
+async def page_of(client):
     async with LiveStock(client) as stock:
         app = make_app(client, hosts=["localhost"], direct=True, stock=stock)
 
@@ -51,6 +54,12 @@ async def get(client):
         async with app.router.lifespan_context(app):
             await stock.wait()
             yield get
+
+
+@pytest.fixture
+async def get(client):
+    async with page_of(client) as get:
+        yield get
 
 
 def rows_of(response):
@@ -84,6 +93,101 @@ async def test_reordering_reads_no_history_for_a_poll_or_the_next_page(client, g
     assert b"<meter" in (await get("/ui/reorder")).body
 
 
+async def units_sold(get):
+    rows = rows_of(await get("/ui/download?table=reorder&location="))
+    return {row["SKU"]: row["Sold"] for row in rows}
+
+
+@pytest.mark.parametrize("mistyped", [20, 200], ids=["in stock", "short"])
+@pytest.mark.slow
+async def test_reordering_drops_a_receipt_that_the_till_voids(client, get, tmp_path, mistyped):
+    async with Till(client, "front", journal=tmp_path / "till.db") as till:
+        await till.sell("1", {"MUG": 3})
+        await till.sell("2", {"MUG": mistyped})
+        assert await till.sync()
+        assert await units_sold(get) == {"MUG": str(3 + mistyped)}
+        await till.void("2")
+        assert await till.sync()
+    assert await units_sold(get) == {"MUG": "3"}
+
+
+@pytest.mark.parametrize("is_counted", [False, True])
+@pytest.mark.slow
+async def test_reordering_drops_the_sales_of_an_undone_import(client, get, tmp_path, is_counted):
+    await client.purchase({"MUG": 9})
+    path = tmp_path / "orders.csv"
+    path.write_text(f"order,sku,quantity,occurred_at\nA,MUG,2,{ago(30)}\nB,MUG,4,{ago(3)}\n")
+    report = await client.import_file(path, kind="orders")
+    assert await units_sold(get) == {"MUG": "13"}
+    if is_counted:
+        await client.set_on_hand("MUG", 30, reason="count", force=True)
+    await client.undo_import(report.import_id)
+    assert await units_sold(get) == {"MUG": "9"}
+    await client.import_file(path, kind="orders")
+    assert await units_sold(get) == {"MUG": "13"}
+
+
+@pytest.mark.slow
+async def test_reordering_of_a_partition_has_its_share_of_each_order():
+    lines = {f"SKU-{number}": number for number in range(1, 9)}
+    shares = []
+    async with (
+        MemoryCluster(1, name="shop-1") as first,
+        MemoryCluster(1, name="shop-2") as second,
+        PartitionedClient([first.client(), second.client()]) as inventory,
+    ):
+        for sku in lines:
+            await inventory.put_item(sku)
+            await inventory.receive({sku: 50})
+        await inventory.purchase(lines)
+        for partition in inventory.partitions:
+            async with page_of(partition) as get:
+                shares.append(await units_sold(get))
+    assert all(shares)
+    assert shares[0] | shares[1] == {sku: str(units) for sku, units in lines.items()}
+
+
+async def test_unfinished_reordering_holds_up_no_sale_and_no_other_view(client, get, monkeypatch):
+    has_begun = anyio.Event()
+    may_continue = anyio.Event()
+    read = MovementReader.read
+
+    async def read_when_allowed(reader, command):
+        has_begun.set()
+        await may_continue.wait()
+        return await read(reader, command)
+
+    monkeypatch.setattr(MovementReader, "read", read_when_allowed)
+    with anyio.fail_after(60):
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(get, "/ui/reorder")
+            await has_begun.wait()
+            await client.purchase({"MUG": 1}, reference="R-41")
+            for path in "/", "/ui/history", "/ui/article?sku=MUG":
+                assert b"R-41" in (await get(path)).body
+            assert (await get("/ui/reorder", if_none_match='W/"old"')).status == 200
+            may_continue.set()
+    assert await units_sold(get) == {"MUG": "1"}
+
+
+async def test_reordering_lets_other_tasks_run_after_each_command(get, monkeypatch):
+    events = []
+    read = MovementReader.read
+
+    async def other_visitor():
+        events.append("visitor")
+
+    async def read_while_a_visitor_arrives(reader, command):
+        events.append("command")
+        tasks.start_soon(other_visitor)
+        return await read(reader, command)
+
+    monkeypatch.setattr(MovementReader, "read", read_while_a_visitor_arrives)
+    async with anyio.create_task_group() as tasks:
+        await get("/ui/reorder")
+    assert events == ["command", "visitor"] * 6
+
+
 async def test_history_of_a_branch_follows_only_its_movements(client, get):
     path = "/ui/history?location=york"
     etag = (await get(path)).headers["etag"]
@@ -99,7 +203,8 @@ async def test_history_download_has_event_times_and_counts_but_no_hashes(client,
     await client.ship({"TEA": 1}, occurred_at=at, note=f"gift; import {HASH}")
     await client.ship({"TEA": 1}, reference="distinv-till:a:1", note=f"till receipt {HASH}")
     assert HASH.encode() not in (await get("/ui/history")).body
-    await client.adjust({"TEA": 1}, reference=f"undo import {HASH}")
+    undo = await client.adjust({"TEA": 1}, reference=f"undo import {HASH}")
+    assert b"<h1>Booking Undone import" in (await get(f"/ui/booking?seq={undo.seq}")).body
     download = await get("/ui/download?table=history")
     assert HASH.encode() not in download.body
     sale, count = rows_of(download)[2:4]

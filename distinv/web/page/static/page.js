@@ -88,11 +88,11 @@ function reloadView() {
   location.replace(document.body.dataset.url || document.body.dataset.root);
 }
 
-function localTime(date) {
+function localTime(date, needsDay = false) {
   const language = document.documentElement.lang;
   const locale = navigator.language.startsWith(language) ? navigator.language : language;
   const isToday = date.toDateString() === new Date().toDateString();
-  const style = isToday ? { timeStyle: "medium" } : { dateStyle: "short", timeStyle: "short" };
+  const style = isToday && !needsDay ? { timeStyle: "medium" } : { dateStyle: "short", timeStyle: "short" };
   return date.toLocaleString(locale.split("@")[0], style);
 }
 
@@ -144,7 +144,10 @@ function chooseLocation(name) {
 }
 
 function showLocalTimes(page) {
-  for (const time of page.querySelectorAll("time")) time.textContent = localTime(new Date(time.dateTime));
+  for (const time of page.querySelectorAll("time")) {
+    // Beside the date of an event, a time of booking alone would seem to be on that day.
+    time.textContent = localTime(new Date(time.dateTime), time.matches(".booked-at time"));
+  }
 }
 
 // Patches only the nodes that differ, which preserves focus, selection and screen reader position.
