@@ -16,18 +16,14 @@ disk, scaling, TCP compared with UDP, and switching strategies. The other parts 
     python -m benchmarks books --baseline ../old
     python -m benchmarks busy-day --baseline ../old
     python -m benchmarks come-back --commands 200000
-    python -m benchmarks long-link
     python -m benchmarks million --levels 1000000
     python -m benchmarks rolling --callers 64
     python -m benchmarks backlog --baseline ../old
     python -m benchmarks replace --cache stores
     python -m benchmarks upgrade --orders 30000
-    python -m benchmarks import --lines 500000
     python -m benchmarks import-cpu --baseline ../old
     python -m benchmarks till
-    python -m benchmarks watch
-    python -m benchmarks web overhead catalog
-    python -m benchmarks partitions
+    python -m benchmarks web catalog
 
 Each figure is the median over all rounds, followed by the minimum and maximum. Callers, clients and
 servers share this machine's cores, so figures are comparable only within a run. Rely on ratios
@@ -202,7 +198,7 @@ def make_parser() -> argparse.ArgumentParser:
         "--lines",
         metavar="N",
         type=int,
-        help="lines in the file (default: 500,000 for import; 200,000 for import-cpu)",
+        help="import-cpu: lines in the file (default: 200,000)",
     )
     parser.add_argument(
         "--orders",

@@ -40,10 +40,8 @@ TITLES = {
     "transports": "TCP compared with UDP",
     "switching": "Switching strategies under load",
     "shared-log": "Logs in PostgreSQL and NATS",
-    "partitions": "Partitions",
     "multicast": "Multicast strategies",
     "web": "HTTP API",
-    "import": "Imports",
     "catalog": "Memory of the HTTP API",
     "calls": "Function calls per sale",
 }
