@@ -365,3 +365,16 @@ def test_reference_index_loses_only_the_archived_entries() -> None:
         log.now_us = due_us
         log.append()
     assert (count(log.machine, older), log.machine.problems()) == (0, [])
+
+
+def test_archive_cannot_end_at_an_expiry(store: CheckedStore) -> None:
+    store.put_item("BAG")
+    store.receive({"BAG": 1})
+    store.reserve({"BAG": 1}, ttl=60)
+    sale = store.ship({"BAG": 1}, happened=True)
+    store.now.now_us += WEEK_US
+    assert store.put_item("BOX").version == sale.seq + 2  # The expiry has paid off the shortfall.
+    store.now.now_us += WEEK_US
+    with pytest.raises(Rejected):
+        send(store, operation(store.machine, sale.seq + 1))
+    assert store.machine.horizon.seq == 0

@@ -18,7 +18,13 @@ from distinv.inventory.apply.transaction import OperationRejected, Transaction, 
 from distinv.inventory.database.replay import PartialReversal, Replay, Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import add_opening
 from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effects, fingerprint
+from distinv.inventory.protocol.history import (
+    Effect,
+    Kind,
+    Record,
+    decode_effects,
+    fingerprint,
+)
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NEVER, Horizon
@@ -60,6 +66,8 @@ def _last_saved_record(tables: Tables, operation: Archive) -> Record:
     if record is None or fingerprint(record) != operation.fingerprint:
         raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
     if operation.after_seq > tables.ledger.horizon.seq:  # The file lacks the oldest commands.
+        raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
+    if record.effects[0].kind == Kind.EXPIRE:  # `Horizon.covers` expects the seq of a command.
         raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
     return record
 

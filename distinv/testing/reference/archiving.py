@@ -13,7 +13,7 @@ from distinv.model import Receipt
 from distinv.testing.reference.declarations import Definition, Draw
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.rows import Row
-from distinv.testing.reference.state import OPEN_STATES, Effects, State
+from distinv.testing.reference.state import OPEN_STATES, State
 
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
@@ -23,17 +23,18 @@ def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
     _check_may_archive(state, seq, fingerprint)
     state.archived_to = seq
     state.archived_to_us = state.history[seq].time_us
-    last = state.history[seq]
     state.history = {kept: effects for kept, effects in state.history.items() if kept > seq}
     for table in (state.reservations, state.counts):
         for row in list(table.values()):
-            if _has_ended_by(row, seq, last):
+            if _has_ended_by(row, seq):
                 del table[row["id"]]
 
 
 def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:
     if seq not in state.history or fingerprint != _fingerprint(state, seq):
         raise Rejection("rejected")  # The caller has saved a different history.
+    if state.history[seq].has_operation("expire"):
+        raise Rejection("rejected")  # An archive ends at a command.
     # A retry is answered from the history, so commands stay as long as their idempotency keys.
     if state.history[seq].time_us + state.limits.keys_kept_us > state.time_us:
         raise Rejection("rejected")
@@ -41,15 +42,13 @@ def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:
         raise Rejection("rejected")
 
 
-def _has_ended_by(row: Row, seq: int, last: Effects) -> bool:
-    """Return whether a reservation or stocktake ended with `last`, at `seq`, or earlier."""
+def _has_ended_by(row: Row, seq: int) -> bool:
+    """Return whether a reservation or stocktake ended with the command at `seq`, or earlier."""
     if row["state"] in OPEN_STATES:
         return False
     version: int = row["version"]
-    if last.has_operation("expire") and ("reservations", row) in last.subjects:
-        return True
     if row["state"] == "expired":
-        return version < seq  # Any other expiry at `seq` came after `last`.
+        return version < seq  # An expiry at `seq` came after the command.
     return version <= seq
 
 
@@ -67,9 +66,6 @@ def _draw(draw: Draw, state: State) -> Row:
     old = [seq for seq, effects in state.history.items() if effects.time_us <= latest_us]
     group = draw.one(old[-3:], old[-3:], old, list(state.history))
     seq = draw.random.choice(group or [1])
-    # Like `distinv archive`, end at a command, and not at an expiry that has its own seq.
-    while seq in state.history and state.history[seq].has_operation("expire"):
-        seq -= 1
     fingerprint = 0
     if seq in state.history and draw.random.random() < 0.9:
         fingerprint = _fingerprint(state, seq)
