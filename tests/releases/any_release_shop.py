@@ -39,10 +39,12 @@ async def decodes_slowly(client, last_seq):
     return tolerant._type_of.cache_info().misses > 0
 
 
-async def report(client, dated_by, since=None):
+async def report(client, dated_by, since=None, until=None):
     options = {} if dated_by == "booking" else {"dated_by": dated_by}
     if since is not None:
         options["since"] = datetime.fromisoformat(since)
+    if until is not None:
+        options["until"] = datetime.fromisoformat(until)
     await client.export("report.csv", what="report", **options)
     return read_report(Path("report.csv"))
 

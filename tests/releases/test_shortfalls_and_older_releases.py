@@ -19,6 +19,7 @@ from support.random_commands import OPENING, RandomCommands
 import distinv
 from distinv import calls
 from distinv.api.backend import backend_of
+from distinv.runtime.maintenance.ledger_archive import archive_cluster
 from distinv.testing.log_services import is_installed, log_service
 from distinv.testing.processes import ServerProcesses
 
@@ -42,8 +43,11 @@ def release(protocol, tmp_path_factory):
 
 
 @pytest.fixture
-async def servers(quick_program):
-    async with ServerProcesses(1, program=quick_program) as servers:
+async def servers(quick_program, request):
+    limits = getattr(request, "param", {})
+    option, source = quick_program
+    source = source.replace("timing=timing", f"timing=timing, limits=config.Limits(**{limits})")
+    async with ServerProcesses(1, program=(option, source)) as servers:
         yield servers
 
 
@@ -151,6 +155,16 @@ async def test_old_client_undoes_imports_at_short_levels(client, old):
     assert await net(client, "C") == -3
 
 
+@since_protocol(4)
+async def test_old_undo_reports_the_units_that_were_sold_since(client, old):
+    import_id = await old("import_row", "receive", "C", 10)
+    await client.ship({"C": 13}, happened=True)
+    assert await old("undo", import_id) == [[], 1]
+    assert await net(client, "C") == -3
+    await client.undo_import(import_id)
+    assert await net(client, "C") == -13
+
+
 @since_protocol(6)
 async def test_old_reports_show_an_open_shortfall_as_a_count_difference(client, old):
     await client.ship({"A": 9, "B": 9, "C": 7}, happened=True)
@@ -179,6 +193,38 @@ async def test_old_report_never_moves_a_shortfall_into_the_period_of_a_count(cli
     await client.receive({"A": 10})
     by_event = await old("report", "event", since)
     assert by_event["A"] == {"opening": 12, "received": 10, "sold": 9, "closing": 13}
+
+
+@since_protocol(6)
+async def test_old_report_is_refused_only_if_a_bound_separates_count_and_shortfall(client, old):
+    before = (await client.ship({"B": 1})).at.isoformat()
+    between = (await client.set_on_hand("A", 6, force=True, reason="count")).at.isoformat()
+    after = (await client.ship({"A": 9}, happened=True)).at.isoformat()
+    for since, until in [(before, None), (before, after), (None, before), (None, after)]:
+        by_event = await old("report", "event", since, until)
+        assert by_event["A"] == (await old("report", "booking", since, until))["A"]
+    for since in (None, before):
+        assert "use distinv 0.8" in await old("report", "event", since, between)
+        assert (await old("report", "booking", since, between))["A"]["closing"] == 12
+
+
+@since_protocol(6)
+@pytest.mark.parametrize("servers", [{"keys_kept_us": 1_000_000}], indirect=True)
+async def test_old_report_never_moves_a_shortfall_to_the_end_of_the_archive(client, old, tmp_path):
+    async def is_archived():
+        with suppress(distinv.Rejected):  # The history must be older than the keys.
+            return await archive_cluster(client, 2, tmp_path / "archive")
+
+    await eventually(is_archived, every_s=0.2)
+    since = (await client.ship({"C": 7}, happened=True)).at.isoformat()
+    assert "use distinv 0.8" in await old("report", "event", since)
+    await client.receive({"C": 8})
+    assert (await old("report", "event", since))["C"] == {"received": 8, "sold": 7, "closing": 1}
+
+    await client.ship({"C": 3}, happened=True)
+    await client.set_on_hand("C", 4, force=True, reason="count")
+    assert "use distinv 0.8" in await old("report", "event", since)
+    assert (await old("report", "booking", since))["C"]["count_difference"] == 6
 
 
 @since_protocol(7)

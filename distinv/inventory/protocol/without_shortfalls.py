@@ -52,7 +52,7 @@ _ABOUT_SHORTFALL = Metadata(reason=DEFAULT_REASONS[Kind.SHORTFALL])
 _NO_KEY = Effect(Kind.KEY, NO_METADATA, (), None, None)
 _PLACEHOLDER = b"\xff\xff\xff\xff"
 
-_may_be_new = re.compile(
+may_be_new = re.compile(
     rb"\x21\x94"  # The kind `SHORTFALL`, and the start of its metadata.
     rb"|\x99[\x01-\x20]\x94"  # An effect of nine fields, up to the start of its metadata.
     rb"|\x9a[\xa1-\xbf\xd9\xda]"  # A line of ten fields, and the start of its SKU.
@@ -63,7 +63,7 @@ _may_be_new = re.compile(
 def without_shortfalls(result: QueryResult, protocol: int) -> QueryResult:
     """Return a query result as a client of an older protocol must see it."""
     if isinstance(result, History):
-        rows = [_old_row(row, protocol) if _may_be_new(row.body) else row for row in result.rows]
+        rows = [_old_row(row, protocol) if may_be_new(row.body) else row for row in result.rows]
         return replace(result, rows=tuple(rows))
     if isinstance(result, LedgerPage):
         return replace(result, entries=tuple(map(_old_entry, result.entries)))

@@ -1,43 +1,145 @@
-"""Detects the report by event date whose periods a client before protocol 8 would get wrong.
+"""Refuses the reports by event date that a client before protocol 8 would get wrong.
 
 That client treats an open shortfall as a part of the level's last count or overwrite, or else of
-its stock at the end of the archive. A short sale today would thus change a past month.
-No translation avoids that, because the client's watches read the same rows.
+its stock at the end of the archive. A short sale today would thus change a past month. No
+translation avoids that, because the client's watches show every kind of entry that a report dates.
+
+The client computes the report itself, so the server recognizes it by its queries:
+
+1. It asks for the seq at the period's end, if there is one, and then for the seq at its start.
+   Without a start, it asks for seq 0.
+2. By event date and with a start, it asks for the time 0, to learn whether anything is archived.
+3. It reads the history. By booking date, it stops at the period's end.
+4. It lists all levels.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections import deque
+from collections.abc import Collection, Iterable
 
-from distinv.inventory.protocol.history import Kind, Record
-from distinv.inventory.protocol.queries import LevelListQuery, Moment, PastLevelListQuery, Query
+from attrs import Factory, define
+from msgspec.structs import replace
+
+from distinv.entry import NodeId
+from distinv.errors import VersionMismatch
+from distinv.inventory.protocol.history import Effect, Kind, decode_effects
+from distinv.inventory.protocol.queries import (
+    Failure,
+    History,
+    HistoryQuery,
+    HistoryRow,
+    LevelListQuery,
+    Moment,
+    PastLevelListQuery,
+    PastLevels,
+    Query,
+    QueryResult,
+)
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.protocol.without_shortfalls import may_be_new
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.tables import Tables
 
-REFUSAL = (
-    "some goods are sold, but not in the books, and this client could put them into the wrong "
-    "period; report by booking date, or use distinv 0.8 or later"
+_REFUSAL = (
+    "some goods are or were sold, but not in the books, and this client could put them into the "
+    "wrong period; report by booking date, or use distinv 0.8 or later"
 )
-_START_OF_REPORT = PastLevelListQuery(
-    LevelListQuery("\U0010fffd", None, None, None, 1), Moment(0, is_time=True)
-)
-"""The query with which such a report of a period asks whether the history is complete."""
+_NO_LEVELS = LevelListQuery("\U0010fffd", None, None, None, 1)
+_ALL_LEVELS = LevelListQuery("", None, None, None, LIMITS.page_rows)
+_FIRST_TIME = Moment(0, is_time=True)
+_FIRST_SEQ = Moment(0, is_time=False)
+_CLIENTS_MAX = 1_000
+_BOUNDS_MAX = 16
 _COST_MAX = 50_000
 """The number of ledger lines after which the search gives up, because it blocks the server."""
 _STEP_COST = 100
 
 
-def may_misdate_shortfall(tables: Tables, query: Query) -> bool:
-    """Return whether a query starts a report that may put a shortfall into an earlier period."""
-    if not tables.shortfalls.units or query != _START_OF_REPORT:
+@define
+class _Report:
+    """The part of a report that a client's queries have shown so far."""
+
+    bounds: deque[int] = Factory(lambda: deque(maxlen=_BOUNDS_MAX))
+    """The last seqs before the start and the end of the period."""
+    last_safe_seq: int | None = None
+    """The end of a period that would be wrong if the client read on, as it does by event date."""
+    starts_at_archive: bool = False
+    """Whether the report is by event date, and cannot read the oldest history."""
+
+
+class OlderReports:
+    """The reports that older clients are reading from this server."""
+
+    def __init__(self) -> None:
+        self._reports: dict[NodeId, _Report] = {}
+
+    def checked(
+        self, tables: Tables, client: NodeId, query: Query, result: QueryResult | None
+    ) -> QueryResult | None:
+        """Return the result to send instead. A result of None is deferred, and stays so."""
+        if query == _ALL_LEVELS:
+            self._reports.pop(client, None)
+        elif type(query) is PastLevelListQuery and query.listing == _NO_LEVELS:
+            assert result is not None
+            return self._on_moment(tables, client, query.at, result)
+        elif type(query) is HistoryQuery and isinstance(result, History):
+            return self._on_history(tables, client, query, result)
+        return result
+
+    def _on_moment(
+        self, tables: Tables, client: NodeId, moment: Moment, result: QueryResult
+    ) -> QueryResult:
+        report = self._reports.setdefault(client, _Report())
+        if len(self._reports) > _CLIENTS_MAX:
+            del self._reports[next(iter(self._reports))]
+        if moment == _FIRST_TIME:
+            if _may_misdate(tables, report.bounds):
+                return self._refuse(client, result)
+            report.starts_at_archive = _lacks_oldest_history(tables)
+        elif isinstance(result, PastLevels):
+            if moment != _FIRST_SEQ:
+                report.bounds.append(result.pins[0].seq)
+            elif report.bounds and _may_misdate(tables, [report.bounds[-1]]):
+                report.last_safe_seq = report.bounds[-1]
+        return result
+
+    def _on_history(
+        self, tables: Tables, client: NodeId, query: HistoryQuery, page: History
+    ) -> QueryResult:
+        report = self._reports.get(client)
+        if report is None or query.after is None:
+            return page
+        if report.starts_at_archive and any(map(_overwrites_short_level, page.rows)):
+            return self._refuse(client, page)
+        if report.last_safe_seq is None or query.limit == 1:  # Any report looks up single commands.
+            return page
+        end = report.last_safe_seq, 0
+        if query.after >= end:
+            return self._refuse(client, page)
+        if page.end <= end:
+            return page
+        rows = tuple(row for row in page.rows if (row.seq, row.number) <= end)
+        return replace(page, rows=rows, end=end, end_checksum=tables.ledger.checksum(end))
+
+    def _refuse(self, client: NodeId, result: QueryResult) -> Failure:
+        del self._reports[client]
+        return Failure(result.seq, VersionMismatch.code, _REFUSAL)
+
+
+def _lacks_oldest_history(tables: Tables) -> bool:
+    return bool(tables.ledger.horizon.seq or tables.database.state.salvage.seq)
+
+
+def _may_misdate(tables: Tables, bounds: Collection[int]) -> bool:
+    """Return whether the client may date an open shortfall on the wrong side of a bound.
+
+    There are no bounds if the client has asked another server for them.
+    """
+    if not tables.shortfalls.units:
         return False
-    if tables.ledger.horizon.seq or tables.database.state.salvage.seq:
+    if _lacks_oldest_history(tables):
         return True
-    return _may_have_overwrite(tables)
-
-
-def _may_have_overwrite(tables: Tables) -> bool:
-    """Return False only if no short level has ever been counted or set."""
     tables.write()
     cost = 0
     for location in sorted(tables.shortfalls.locations):
@@ -48,16 +150,31 @@ def _may_have_overwrite(tables: Tables) -> bool:
             record = None if seq is None else tables.ledger.record(seq)
             if record is None:
                 continue
-            if _overwrites_any(record, tables.shortfalls.units):
-                return True
+            for level in _overwritten_levels(record.effects) & tables.shortfalls.units.keys():
+                changed_seq = tables.level(*level).version
+                if not bounds or any(record.seq <= bound < changed_seq for bound in bounds):
+                    return True
             cost += sum(len(effect.lines) for effect in record.effects)
     return False
 
 
-def _overwrites_any(record: Record, levels: Container[LevelKey]) -> bool:
+def _overwrites_short_level(row: HistoryRow) -> bool:
+    if not may_be_new(row.body):
+        return False
+    effects = decode_effects(row.seq, row.body)
+    overwritten = _overwritten_levels(effects)
     return any(
-        (line.sku, line.location) in levels
-        for effect in record.effects
+        (line.sku, line.location) in overwritten
+        for effect in effects
+        for line in effect.lines
+        if line.shortfall or effect.kind == Kind.SHORTFALL
+    )
+
+
+def _overwritten_levels(effects: Iterable[Effect]) -> set[LevelKey]:
+    return {
+        (line.sku, line.location)
+        for effect in effects
         if effect.kind in (Kind.SET_ON_HAND, Kind.APPLY_COUNT)
         for line in effect.lines
-    )
+    }

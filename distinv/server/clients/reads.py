@@ -155,14 +155,18 @@ class ClientReads:
             protocol = self._context.endpoint.protocol_of(client)
             key = query.query, protocol
             if key not in answers:
-                result = self._run(query.query, protocol, may_defer=False)
+                result = self._run(_NO_CLIENT, query.query, protocol, may_defer=False)
                 assert result is not None
                 answers[key] = result
             self._reply(client, query, answers[key])
 
-    def _run(self, query: bytes, protocol: int, *, may_defer: bool) -> bytes | StoreDamaged | None:
+    def _run(
+        self, client: NodeId, query: bytes, protocol: int, *, may_defer: bool
+    ) -> bytes | StoreDamaged | None:
         try:
-            return self._context.machine.query(query, may_defer=may_defer, client_protocol=protocol)
+            return self._context.machine.query(
+                query, may_defer=may_defer, client_protocol=protocol, client=client
+            )
         except StoreDamaged as damage:
             return damage
 
@@ -229,7 +233,7 @@ class ClientReads:
             self._fail_lost(read.client, read.query)
             return
         protocol = self._context.endpoint.protocol_of(read.client)
-        result = self._run(read.query.query, protocol, may_defer=True)
+        result = self._run(read.client, read.query.query, protocol, may_defer=True)
         if result is None:
             self._answer_later(read)
         else:

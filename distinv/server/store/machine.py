@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from distinv.config import Limits
 from distinv.credentials import Claims
-from distinv.entry import Entry, Position
+from distinv.entry import Entry, NodeId, Position
 from distinv.errors import StoreDamaged
 from distinv.wire.batch import ChosenPlugins, ClusterSettings, Revoked
 from distinv.wire.shared_limits import Limit, LimitUse
@@ -172,7 +172,9 @@ class Machine(Protocol):
     def last_number(self, session: int) -> int | None: ...
     def result(self, session: int, number: int) -> bytes | None: ...
     def session_of_nonce(self, nonce: int) -> int | None: ...
-    def query(self, data: bytes, *, may_defer: bool, client_protocol: int) -> bytes | None:
+    def query(
+        self, data: bytes, *, may_defer: bool, client_protocol: int, client: NodeId
+    ) -> bytes | None:
         """Return a query's result, or None to defer a long query to `slow_query_reader`."""
         ...
 
