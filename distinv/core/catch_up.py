@@ -4,8 +4,9 @@ The leader probes the follower with an empty `Append`. It then sends the missing
 or tells the follower to fetch a snapshot. Once the follower has been sent the whole log, it gets
 new entries from `pacing.py` again. `progress.Mode` names these states.
 
-Invariant: a timer never resends a backlog that the link is still delivering. The link repairs its
-own losses or reports a reset, and a second copy could only wait behind the first.
+Invariant: neither a timer nor an acknowledgement resends a backlog that the link is still
+delivering. The link repairs its own losses or reports a reset, and a second copy could only wait
+behind the first.
 """
 
 from __future__ import annotations
@@ -33,16 +34,28 @@ class CatchUp:
 
     def on_append_ack(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
         arrived = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
-        if progress.mode is Mode.PROBE or arrived:
-            progress.sent = ack.verified
-            self._send_missing(source, progress)
+        if progress.mode is not Mode.PROBE and not arrived:
+            return
+        node = self._node
+        if ack.verified < node.log.last_index and node.is_delivering(source, node.now):
+            # The backlog may hold the next entries. A probe arrives after it, and finds the rest.
+            if arrived:
+                progress.enter(Mode.PROBE, node.now)
+                self._send_probe(source, progress)
+            return
+        progress.sent = ack.verified
+        self._send_missing(source, progress)
 
     def probe(self, peer: NodeId, progress: FollowerProgress) -> None:
         """Send an empty `Append` to find out how much of the log a responsive follower has."""
         node = self._node
         if node.now - progress.probed_at >= node.timing.retry_us:
-            progress.probed_at = node.now
-            node.send(peer, Append(self._ballot, node.log.last, (), node.commit, self._reads.round))
+            self._send_probe(peer, progress)
+
+    def _send_probe(self, peer: NodeId, progress: FollowerProgress) -> None:
+        node = self._node
+        progress.probed_at = node.now
+        node.send(peer, Append(self._ballot, node.log.last, (), node.commit, self._reads.round))
 
     def check_stall(self, peer: NodeId, progress: FollowerProgress) -> None:
         """Probe a follower that responds to heartbeats but acknowledges no new entries, which

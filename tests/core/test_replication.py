@@ -367,6 +367,23 @@ def test_leader_does_not_probe_while_the_link_is_delivering() -> None:
     assert cluster.run(100, lambda: progress(leader, 3).mode is Mode.PROBE)
 
 
+def test_catch_up_behind_a_backlog_continues_only_after_a_probe() -> None:
+    mine = log_of(THREE, *[(1, 1)] * 100)
+    cluster = CoreCluster(
+        logs={1: mine, 2: mine, 3: log_of(THREE)},
+        promised=dict.fromkeys(THREE, ONE),
+        limits=Limits(append_window_entries=7),
+    )
+    cluster.hold_between(lambda source, to, message: isinstance(message, AppendAck) and source == 3)
+    leader = cluster.elect(1)
+    leader.node.is_delivering = lambda peer, since: True
+    sent = len(cluster.messages(Append, to=3))
+    for verified in (2, 3):
+        leader.turn(events.Received(C, AppendAck(leader.node.leader_ballot, verified, 0, 0, 0)))
+    assert [message.entries for message in cluster.messages(Append, to=3)[sent:]] == [()]
+    assert cluster.run(100, lambda: cluster[3].node.log.last_index > 8)
+
+
 def test_repeated_pull_is_ignored_while_the_link_is_delivering() -> None:
     cluster = CoreCluster()
     source = cluster[2]

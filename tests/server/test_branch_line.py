@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from attrs import evolve
 from virtual_cluster import MS, Till, first_entry
 
 from distinv.api import calls, query_builders
@@ -31,6 +32,7 @@ class Chain(VirtualNetwork):
         self._free_at = {True: 0, False: 0}
         self.office = Server(self, 1, [first_entry(7, {1: 1})], node=1)
         self.copy = Server(self, 2, expect=3)
+        self.copy.settings = evolve(self.copy.settings, never_vote=True)
         self.till = Till(self)
         self.importer = Client(self, ("10.0.1.2", 6_000))
         self.intercept = self._cross
@@ -99,6 +101,18 @@ def test_entries_cross_a_slow_line_once_after_an_outage(outage_us: int) -> None:
     chain.use_till()
     chain.is_down = True
     chain.import_items(12)
+    chain.run(outage_us)
+    chain.is_down = False
+    chain.catch_up(chain.imported_bytes)
+
+
+@pytest.mark.parametrize("outage_us", [500 * MS, 2 * SECOND, 5 * SECOND, 15 * SECOND])
+def test_entries_cross_a_slow_line_once_if_an_outage_interrupts_them(outage_us: int) -> None:
+    chain = Chain()
+    chain.use_till()
+    chain.import_items(12)
+    chain.run(2 * SECOND)
+    chain.is_down = True
     chain.run(outage_us)
     chain.is_down = False
     chain.catch_up(chain.imported_bytes)
