@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import time
+from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
@@ -87,9 +88,11 @@ async def test_backup_warns_while_its_server_is_cut_off(back_up, quick_program, 
         source = ("--data", server.data_dir)
 
         async def wait_for_warning(expected):
-            with anyio.fail_after(60):
-                while ("cut off" in (await back_up(*source))[0].get("warning", "")) != expected:
-                    await anyio.sleep(0.3)
+            async def is_as_expected():
+                result, _ = await back_up(*source)
+                return ("cut off" in result.get("warning", "")) == expected
+
+            await eventually(is_as_expected, within_s=60, every_s=0.3)
 
         server.faults.isolate()
         await wait_for_warning(True)
@@ -107,6 +110,10 @@ async def test_backup_warns_while_its_server_is_cut_off(back_up, quick_program, 
         assert (await back_up(*source))[1] == ""
 
 
+async def namesakes_seen_by(client):
+    return (await client.cluster()).namesakes
+
+
 @pytest.mark.slow
 async def test_backup_beside_a_namesake_fails_unless_the_source_is_named(
     back_up, quick_program, tmp_path
@@ -119,9 +126,7 @@ async def test_backup_beside_a_namesake_fails_unless_the_source_is_named(
         await servers.add()
         for server in servers.servers:
             async with servers.client(servers=[server.place.bind]) as client:
-                with anyio.fail_after(60):
-                    while not (await client.cluster()).namesakes:
-                        await anyio.sleep(0.1)
+                await eventually(partial(namesakes_seen_by, client), within_s=60, every_s=0.1)
 
         result, _ = await back_up(*servers.client_arguments, status=3)
         assert "may hold the wrong shop" in result["error"]["message"]
