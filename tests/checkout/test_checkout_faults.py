@@ -66,7 +66,7 @@ class Worker:
         return True
 
 
-class Shop:
+class PayFirstShop:
     """A shop that follows the manual, and creates each order only after its payment."""
 
     def __init__(self, store):
@@ -167,7 +167,7 @@ def new_shop():
         for sku in OPENING:
             store.put_item(sku)
         store.receive(OPENING)
-        yield Shop(store)
+        yield PayFirstShop(store)
 
 
 async def life_of_an_order(shop, ending):

@@ -52,7 +52,7 @@ class Gate:
         await self._inner.aclose()
 
 
-class Shop:
+class GatedNetwork:
     """An in-memory network with factories for servers and clients of the cluster "shop"."""
 
     def __init__(self) -> None:

@@ -20,7 +20,7 @@ import anyio
 import pytest
 from anyio.from_thread import start_blocking_portal
 from attrs import evolve
-from client_shop import Shop
+from client_shop import GatedNetwork
 from support.sweeps import sweep
 
 from distinv import Cluster, sync
@@ -168,7 +168,7 @@ def test_blocking_client_retries_opening_after_failure(server: str, anyio_backen
 
 def test_loop_thread_passes_context_variables_and_stops(anyio_backend: str) -> None:
     span: ContextVar[str] = ContextVar("span")
-    loop = LoopThread(Shop().client(), anyio_backend, on_end=lambda: None)
+    loop = LoopThread(GatedNetwork().client(), anyio_backend, on_end=lambda: None)
     loop.start()
     span.set("request 1")
     assert loop.call(span.get) == "request 1"
@@ -183,7 +183,7 @@ def test_loop_thread_passes_context_variables_and_stops(anyio_backend: str) -> N
 
 @pytest.mark.anyio
 async def test_open_and_aclose_work_from_different_tasks() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     inventory = shop.client()
     async with shop.server():
         for cell in (inventory.open, lambda: inventory.put_item("MUG"), inventory.aclose):
@@ -202,7 +202,7 @@ async def test_open_and_aclose_work_from_different_tasks() -> None:
 
 
 def test_manually_opened_client_is_closed_when_its_loop_ends(anyio_backend: str) -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     inventory = anyio.run(shop.client().open, backend=anyio_backend)
     assert shop.gate.left
     asyncio.run(inventory.aclose())

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import anyio
 import pytest
-from client_shop import Shop
+from client_shop import GatedNetwork
 
 from distinv.discovery.api import DiscoveryContext
 from distinv.transport.api import Address, Datagram
@@ -46,7 +46,7 @@ class RefreshedDiscovery:
 
 async def test_client_refreshes_discovery_to_find_servers() -> None:
     """Clients must call `refresh` and `listen`, as servers do."""
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server() as server:
         discovery_plugin = RefreshedDiscovery(server.address)
         async with shop.client(discovery=discovery_plugin.open, name="till") as inventory:

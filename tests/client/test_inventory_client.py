@@ -9,7 +9,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_shop import Shop
+from client_shop import GatedNetwork
 
 from distinv.api import calls
 from distinv.api.backend import backend_of
@@ -45,7 +45,7 @@ pytestmark = pytest.mark.anyio
 @pytest.mark.parametrize("key", [None, bytes(range(32))])
 async def test_discovery_is_limited_to_loopback_without_a_key(key: bytes | None) -> None:
     """A client that binds to every interface must also search beyond loopback."""
-    shop = Shop()
+    shop = GatedNetwork()
     asked: list[DiscoveryContext] = []
 
     async def look(context: DiscoveryContext) -> MemoryDiscovery:
@@ -63,7 +63,7 @@ async def test_discovery_is_limited_to_loopback_without_a_key(key: bytes | None)
 
 
 async def test_catalogue_methods() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         item = await inventory.put_item("tea", name="Green tea", unit="kg", scale=3)
         assert (item.sku, item.name, item.unit, item.scale, item.version) == (
@@ -95,7 +95,7 @@ async def test_catalogue_methods() -> None:
 
 
 async def test_stock_methods() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client(name="till 4") as inventory:
         for sku in ("a", "b"):
             await inventory.put_item(sku)
@@ -139,7 +139,7 @@ async def test_stock_methods() -> None:
 
 async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         skus = [f"sku-{number}" for number in range(5)]
         for sku in skus:
@@ -150,7 +150,7 @@ async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 async def test_cluster_returns_status_of_servers() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(server_name="north") as server, shop.client() as inventory:
         await inventory.put_item("a")
         status = await inventory.cluster()
@@ -165,7 +165,7 @@ async def test_cluster_returns_status_of_servers() -> None:
 
 
 async def test_local_read_waits_for_min_seq() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         receipt = await inventory.receive({"a": 7})
@@ -180,7 +180,7 @@ async def test_local_read_waits_for_min_seq() -> None:
 
 @pytest.mark.parametrize("timeout", [0, -1, "soon", True, float("nan")])
 async def test_invalid_timeout_is_rejected(timeout: Any) -> None:
-    async with Shop().client() as inventory:
+    async with GatedNetwork().client() as inventory:
         with pytest.raises(InvalidRequest, match="timeout"):
             await inventory.receive({"a": 1}, timeout=timeout)
         with pytest.raises(InvalidRequest, match="timeout"):
@@ -188,7 +188,7 @@ async def test_invalid_timeout_is_rejected(timeout: Any) -> None:
 
 
 async def test_arguments_are_validated_before_sending() -> None:
-    async with Shop().client() as inventory:
+    async with GatedNetwork().client() as inventory:
         with pytest.raises(InvalidQuantity):
             await inventory.receive({"a": 1.5})  # type: ignore[dict-item]
         with pytest.raises(InvalidRequest, match="read"):
@@ -228,7 +228,7 @@ async def test_remote_server_requires_a_key() -> None:
 
 
 async def test_client_must_be_open_and_can_be_entered_only_once() -> None:
-    client = Shop().client()
+    client = GatedNetwork().client()
     with pytest.raises(ConfigError, match="not open"):
         await client.level("a")
     async with client:
@@ -244,7 +244,7 @@ async def test_client_must_be_open_and_can_be_entered_only_once() -> None:
 async def test_wrong_key_raises_permission_denied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     (tmp_path / "key").write_bytes(bytes(32))
     async with shop.server(key=bytes(31) + b"k"):
         monkeypatch.setenv("DISTINV_KEY", str(tmp_path / "key"))
@@ -257,7 +257,7 @@ async def test_wrong_key_raises_permission_denied(
 
 
 async def test_wrong_key_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(key=bytes(31) + b"k"), shop.client(key=bytes(32)) as inventory:
         with caplog.at_level(logging.WARNING, "distinv.client"), pytest.raises(PermissionDenied):
             await inventory.level("a")
@@ -268,7 +268,7 @@ async def test_wrong_key_is_logged(caplog: pytest.LogCaptureFixture) -> None:
 
 
 async def test_entering_client_does_not_wait_for_servers() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.client(timeout=0.02) as inventory:
         with pytest.raises(NoServer, match="shop"):
             await inventory.receive({"a": 1})
@@ -279,7 +279,7 @@ async def test_entering_client_does_not_wait_for_servers() -> None:
 
 
 async def test_call_succeeds_when_server_starts_later() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.client() as inventory, anyio.create_task_group() as group:
         items = []
 
@@ -298,7 +298,7 @@ async def test_call_succeeds_when_server_starts_later() -> None:
 
 
 async def test_many_callers_share_a_client() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     receipts: list[tuple[int, int, Receipt]] = []
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -317,7 +317,7 @@ async def test_many_callers_share_a_client() -> None:
 
 async def test_clients_with_same_seed_do_not_share_a_session() -> None:
     """If they did, they would reuse each other's command numbers and get each other's receipts."""
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client(seed=7) as one, shop.client(seed=7) as other:
         await one.put_item("a")
         await one.receive({"a": 5})
@@ -326,7 +326,7 @@ async def test_clients_with_same_seed_do_not_share_a_session() -> None:
 
 
 async def test_commands_take_effect_in_call_order() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     seqs: list[int] = []
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -344,7 +344,7 @@ async def test_commands_take_effect_in_call_order() -> None:
 
 
 async def test_exception_in_client_block_propagates_unchanged() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server():
         rejected = None
         try:
@@ -361,7 +361,7 @@ async def test_exception_in_client_block_propagates_unchanged() -> None:
 
 
 async def test_client_remains_usable_after_cancelled_call() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         shop.gate.closed = True
@@ -377,7 +377,7 @@ async def test_client_remains_usable_after_cancelled_call() -> None:
 
 
 async def test_cancelled_client_block_closes_the_transport() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server():
         with anyio.move_on_after(0.02) as scope:
             async with shop.client() as inventory:
@@ -389,7 +389,7 @@ async def test_cancelled_client_block_closes_the_transport() -> None:
 
 
 async def test_closing_client_fails_calls_of_other_tasks() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     ends: list[DistinvError] = []
     async with shop.server(), anyio.create_task_group() as group, shop.client() as inventory:
         await inventory.put_item("a")
@@ -417,7 +417,7 @@ class BrokenTransport(MemoryTransport):
 
 
 async def test_transport_failure_fails_calls_but_not_the_application() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
 
     async def open_broken(context: TransportContext) -> BrokenTransport:
         return BrokenTransport(shop.network, ("10.9.9.9", 9), context.network)
@@ -433,7 +433,7 @@ async def test_transport_failure_fails_calls_but_not_the_application() -> None:
 
 async def test_transport_failure_reports_sent_command_as_unknown() -> None:
     """A caller that waits later, as an import does, needs OutcomeUnknown and not PluginError."""
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         shop.gate.closed = True
@@ -449,7 +449,7 @@ async def test_transport_failure_reports_sent_command_as_unknown() -> None:
 # --- Resolving outcomes -----------------------------------------------------------------------
 
 
-async def lose_a_call(shop: Shop, inventory: InventoryClient, **options: Any) -> str:
+async def lose_a_call(shop: GatedNetwork, inventory: InventoryClient, **options: Any) -> str:
     """Send a command while the network drops everything, and return the key from its error."""
     with anyio.fail_after(30):
         while True:
@@ -464,7 +464,7 @@ async def lose_a_call(shop: Shop, inventory: InventoryClient, **options: Any) ->
 
 
 async def test_unknown_outcome_is_resolved_by_the_same_client() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         await inventory.receive({"a": 10})
@@ -476,7 +476,7 @@ async def test_unknown_outcome_is_resolved_by_the_same_client() -> None:
 
 
 async def test_unknown_outcome_is_resolved_by_a_later_client() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server():
         async with shop.client() as inventory:
             await inventory.put_item("a")
@@ -489,7 +489,7 @@ async def test_unknown_outcome_is_resolved_by_a_later_client() -> None:
 
 
 async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         receipt = await inventory.receive({"a": 3})
@@ -510,7 +510,7 @@ async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
 
 
 async def test_idempotency_key_deduplicates_across_clients() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server():
         async with shop.client() as inventory:
             await inventory.put_item("a")
@@ -533,7 +533,7 @@ async def test_idempotency_key_deduplicates_across_clients() -> None:
 
 
 async def test_calls_without_a_pause_restore_the_timeout_after_an_overload() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("tea")
         silence = backend_of(inventory).opened().session.router._silence

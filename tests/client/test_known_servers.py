@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from client_shop import Shop
+from client_shop import GatedNetwork
 from support.polling import eventually
 
 from distinv.client.client import InventoryClient
@@ -48,7 +48,7 @@ async def test_server_list_reflects_crash_and_restart() -> None:
 
 
 async def test_server_list_is_empty_before_any_server_answers() -> None:
-    async with Shop().client() as inventory:
+    async with GatedNetwork().client() as inventory:
         assert inventory.servers == ()
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_shop import Shop
+from client_shop import GatedNetwork
 
 from distinv.api import calls
 from distinv.client.client import InventoryClient
@@ -91,7 +91,7 @@ async def _elsewhere(call: Callable[[], Awaitable[Any]], backend: str) -> Any:
 
 @pytest.mark.parametrize("other", ["asyncio", "trio"])
 async def test_every_method_rejects_wrong_event_loop_before_sending(other: str) -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         before = (await inventory.receive({"a": 10})).seq
@@ -105,7 +105,7 @@ async def test_every_method_rejects_wrong_event_loop_before_sending(other: str) 
 
 async def test_import_file_rejects_wrong_event_loop(tmp_path: Path) -> None:
     (tmp_path / "delivery.csv").write_text("sku,quantity\na,5\n")
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         with pytest.raises(WrongEventLoop):
@@ -116,7 +116,7 @@ async def test_import_file_rejects_wrong_event_loop(tmp_path: Path) -> None:
 
 
 async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         (server,) = await anyio.to_thread.run_sync(lambda: inventory.servers)
@@ -126,7 +126,7 @@ async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
 
 def test_call_from_a_second_event_loop_in_same_thread_is_rejected() -> None:
     """One `asyncio.run` opens the client, and a second in the same thread tries to use it."""
-    client = Shop().client()
+    client = GatedNetwork().client()
 
     async def call() -> None:
         with pytest.raises(WrongEventLoop):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import anyio
 import pytest
 from attrs import evolve
-from client_shop import Shop
+from client_shop import GatedNetwork
 
 from distinv.client import backend
 from distinv.client.client import InventoryClient
@@ -18,7 +18,7 @@ READS = 3
 TRIES_MAX = 1_000_000
 
 
-def _small_client(shop: Shop) -> InventoryClient:
+def _small_client(shop: GatedNetwork) -> InventoryClient:
     limits = evolve(shop.config.limits, pending_reads=READS, pending_commands=READS)
     return shop.client(config=evolve(shop.config, limits=limits))
 
@@ -37,7 +37,7 @@ def _no_endless_loop(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_watch_waits_while_client_is_overloaded() -> None:
     """If the watch retried without yielding, no other call could ever complete."""
-    shop = Shop()
+    shop = GatedNetwork()
     shop.config = evolve(shop.config, timing=evolve(shop.config.timing, watch_long_poll_us=50_000))
     async with shop.server(), _small_client(shop) as inventory:
         await inventory.put_item("a")
@@ -56,7 +56,7 @@ async def test_watch_waits_while_client_is_overloaded() -> None:
 
 
 async def test_immediate_retries_let_other_calls_complete() -> None:
-    shop = Shop()
+    shop = GatedNetwork()
     async with shop.server(), _small_client(shop) as inventory:
         await inventory.put_item("a")
         rejections = 0

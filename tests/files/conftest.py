@@ -2,21 +2,4 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import pytest
-from support.checked_store import CheckedStore, open_shop
-from support.prepared_stores import prepared
-
-
-@pytest.fixture
-def store() -> Iterator[CheckedStore]:
-    """An empty in-memory store that checks its invariants after every command."""
-    with CheckedStore() as opened:
-        yield opened
-
-
-@pytest.fixture
-def shop(store: CheckedStore) -> CheckedStore:
-    """Items A and B in stock and C without stock, at `main`, `back` and unsellable `quarantine`."""
-    return prepared(store, open_shop)
+from support.inventory.store_fixtures import shop, store  # noqa: F401

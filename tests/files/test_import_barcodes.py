@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.files.text_imports import TextImporter
 from support.prepared_stores import prepared
 
 from distinv import InventoryStore
@@ -41,11 +42,7 @@ def store() -> Iterator[InventoryStore]:
 
 @pytest.fixture
 def run(store: InventoryStore, tmp_path: Path) -> Import:
-    def run(text: str, kind: Any = "items", **options: Any) -> ImportReport:
-        (tmp_path / "file").write_text(text)
-        return store.import_file(tmp_path / "file", kind=kind, **options)
-
-    return run
+    return TextImporter(store, tmp_path / "file", kind="items").run
 
 
 def details(store: InventoryStore, sku: str) -> tuple[tuple[str, ...], int | None]:

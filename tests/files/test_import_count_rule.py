@@ -6,7 +6,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from support.counting_shop import NINE, SKUS, TEN, Shop, at
+from support.counting_shop import NINE, SKUS, TEN, CountingShop, at
 
 from distinv import Limits, Refused, calls
 from distinv.credentials import make_claims
@@ -18,7 +18,7 @@ RETURNS = "reference,sku,quantity,returned_quantity"
 
 @pytest.fixture
 def shop(tmp_path):
-    with Shop(tmp_path) as store:
+    with CountingShop(tmp_path) as store:
         yield store
 
 
@@ -79,7 +79,7 @@ def test_counts_with_a_long_history_are_sent_in_parts_and_once(
 
 
 def test_count_import_with_many_times_is_split_between_items(tmp_path):
-    with Shop(tmp_path, Limits(lines_per_command=16)) as shop:
+    with CountingShop(tmp_path, Limits(lines_per_command=16)) as shop:
         skus = [f"S{number}" for number in range(16)]
         shop.execute([*map(calls.put_item, skus)])
         rows = [f"{sku},2,{at(hour).isoformat()}" for hour, sku in enumerate(skus)]
@@ -176,7 +176,7 @@ def test_import_and_undo_follow_chains_of_reversals(shop, seed):
 @pytest.mark.parametrize("protocol", [5, 6])
 def test_count_in_another_letter_case_keeps_its_time(tmp_path, monkeypatch, protocol):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         shop.load("set", SHEET, f"A,20,Count,{NINE}")
         shop.ship({"A": 1}, occurred_at=at(8))
         shop.ship({"A": 5}, occurred_at=at(10))
@@ -185,7 +185,7 @@ def test_count_in_another_letter_case_keeps_its_time(tmp_path, monkeypatch, prot
 
 def test_rerun_recognizes_a_count_that_was_sent_without_its_time(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 5)
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         shop.load("set", SHEET, "A,20,Count,", import_id="sheet")
         assert shop.load("set", SHEET, f"A,20,Count,{NINE}", import_id="sheet").replayed == 1
 

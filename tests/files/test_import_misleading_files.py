@@ -7,41 +7,29 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, ImportReport, InventoryStore
 
 
-class Shop:
-    def __init__(self, store: InventoryStore, path: Path) -> None:
-        self.store = store
-        self.path = path
+def load(shop: TextImporter, kind: str, text: str, **options: Any) -> ImportReport:
+    """Import a table whose rows are separated by ` / `."""
+    return shop.run(text.replace(" / ", "\n") + "\n", kind, **options)
 
-    def load(self, kind: Any, text: str, **options: Any) -> ImportReport:
-        """Import a table whose rows are separated by ` / `."""
-        self.path.write_text(text.replace(" / ", "\n") + "\n", "utf-8")
-        return self.store.import_file(self.path, kind=kind, create=True, **options)
 
-    def first_answer(self, kind: str, text: str) -> dict[str, Any]:
-        with pytest.raises(AnswerNeeded) as raised:
-            self.load(kind, text)
-        (question,) = raised.value.questions
-        return dict(question.answers[0].options)
-
-    @property
-    def stock(self) -> dict[str, int]:
-        return {
-            f"{level.sku}@{level.location}".removesuffix("@main"): level.on_hand
-            for level in self.store.iter_levels()
-            if level.on_hand
-        }
+def first_answer(shop: TextImporter, kind: str, text: str) -> dict[str, Any]:
+    with pytest.raises(AnswerNeeded) as raised:
+        load(shop, kind, text)
+    (question,) = raised.value.questions
+    return dict(question.answers[0].options)
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
+def shop(tmp_path: Path) -> Iterator[TextImporter]:
     with InventoryStore() as store:
         store.put_item("CUP")
         store.put_item("JUG")
-        yield Shop(store, tmp_path / "file.csv")
+        yield TextImporter(store, tmp_path / "file.csv", create=True)
 
 
 @pytest.mark.parametrize(
@@ -62,8 +50,10 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
         ("receive", "Code\t# / CUP\t30"),
     ],
 )
-def test_import_asks_and_offers_the_true_quantity_first(shop: Shop, kind: str, text: str) -> None:
-    assert shop.load(kind, text, **shop.first_answer(kind, text)).errors == ()
+def test_import_asks_and_offers_the_true_quantity_first(
+    shop: TextImporter, kind: str, text: str
+) -> None:
+    assert load(shop, kind, text, **first_answer(shop, kind, text)).errors == ()
     assert shop.stock == {"CUP": 30}
 
 
@@ -81,8 +71,10 @@ def test_import_asks_and_offers_the_true_quantity_first(shop: Shop, kind: str, t
         ("receive", "SKU,Qty,Condition,Quality / CUP,10,good,A / CUP,20,used,B"),
     ],
 )
-def test_harmless_column_beside_the_quantity_is_ignored(shop: Shop, kind: str, text: str) -> None:
-    shop.load(kind, text)
+def test_harmless_column_beside_the_quantity_is_ignored(
+    shop: TextImporter, kind: str, text: str
+) -> None:
+    load(shop, kind, text)
     assert shop.stock == {"CUP": 30}
 
 
@@ -90,23 +82,23 @@ def test_harmless_column_beside_the_quantity_is_ignored(shop: Shop, kind: str, t
     ("text", "sku"),
     [("Code; / CUP; / CUP;", "CUP"), ("Code; / CUP / CUP", "CUP"), ("Code / M|6 / M|6", "M|6")],
 )
-def test_scans_with_a_stray_separator_are_counted(shop: Shop, text: str, sku: str) -> None:
-    shop.load("set", text)
+def test_scans_with_a_stray_separator_are_counted(shop: TextImporter, text: str, sku: str) -> None:
+    load(shop, "set", text)
     assert shop.stock == {sku: 2}
 
 
-def test_import_asks_about_a_shortfall(shop: Shop) -> None:
+def test_import_asks_about_a_shortfall(shop: TextImporter) -> None:
     with pytest.raises(AnswerNeeded, match="subtract it"):
-        shop.load("receive", "SKU,Qty,Short / CUP,30,2")
+        load(shop, "receive", "SKU,Qty,Short / CUP,30,2")
 
 
-def test_numbers_that_are_near_the_stock_but_never_equal_are_ignored(shop: Shop) -> None:
+def test_numbers_that_are_near_the_stock_but_never_equal_are_ignored(shop: TextImporter) -> None:
     rows = [f"CUP-{number},10,{number}" for number in range(11, 17)]
-    assert shop.load("set", " / ".join(["SKU,Stock,Stock lanes", *rows])).applied == 6
+    assert load(shop, "set", " / ".join(["SKU,Stock,Stock lanes", *rows])).applied == 6
 
 
-def test_quantities_under_a_lone_heading_do_not_become_skus(shop: Shop) -> None:
-    assert shop.load("set", "Code / CUP;30").errors
+def test_quantities_under_a_lone_heading_do_not_become_skus(shop: TextImporter) -> None:
+    assert load(shop, "set", "Code / CUP;30").errors
     assert shop.stock == {}
 
 
@@ -121,16 +113,18 @@ def test_quantities_under_a_lone_heading_do_not_become_skus(shop: Shop) -> None:
         ("Faulty", "no", "yes"),
     ],
 )
-def test_import_asks_about_defective_lines(shop: Shop, heading: str, good: str, bad: str) -> None:
+def test_import_asks_about_defective_lines(
+    shop: TextImporter, heading: str, good: str, bad: str
+) -> None:
     text = f"SKU,Received,{heading} / CUP,30,{good} / JUG,5,{bad}"
-    options = shop.first_answer("receive", text)
-    shop.load("receive", text, statuses={good: "in", bad: "skip"}, **options)
+    options = first_answer(shop, "receive", text)
+    load(shop, "receive", text, statuses={good: "in", bad: "skip"}, **options)
     assert shop.stock == {"CUP": 30}
 
 
-def test_defective_lines_that_go_to_quarantine_raise_no_question(shop: Shop) -> None:
+def test_defective_lines_that_go_to_quarantine_raise_no_question(shop: TextImporter) -> None:
     shop.store.put_location("cage", sellable=False)
-    shop.load("receive", "SKU,Qty,Location,QC / CUP,30,main,ok / CUP,5,cage,defective")
+    load(shop, "receive", "SKU,Qty,Location,QC / CUP,30,main,ok / CUP,5,cage,defective")
     assert shop.stock == {"CUP": 30, "CUP@cage": 5}
 
 
@@ -157,9 +151,9 @@ def odoo(location: str, quantity: int = 3, shelf: str = "WH/Stock") -> str:
         "Location,Internal Reference,Quantity / WH/Stock,CUP,7 / Partners/Customers,CUP,3",
     ],
 )
-def test_virtual_locations_of_odoo_are_skipped(shop: Shop, text: str) -> None:
-    layout = shop.load("set", text).layout
-    report = shop.load("set", text, layout=layout)
+def test_virtual_locations_of_odoo_are_skipped(shop: TextImporter, text: str) -> None:
+    layout = load(shop, "set", text).layout
+    report = load(shop, "set", text, layout=layout)
     assert shop.stock == {"CUP@WH/Stock": 7}
     assert "virtual locations" in " ".join(report.notes)
 
@@ -172,22 +166,22 @@ def test_virtual_locations_of_odoo_are_skipped(shop: Shop, text: str) -> None:
         "Location,SKU,Quantity / Partners/Leeds,CUP,7 / Scrap,CUP,3",
     ],
 )
-def test_real_locations_with_similar_names_are_booked(shop: Shop, text: str) -> None:
-    shop.load("set", text)
+def test_real_locations_with_similar_names_are_booked(shop: TextImporter, text: str) -> None:
+    load(shop, "set", text)
     assert sum(shop.stock.values()) == 10
 
 
-def test_location_outside_the_warehouses_of_odoo_gets_a_note(shop: Shop) -> None:
-    assert "'Samples' may be a virtual" in " ".join(shop.load("set", odoo("Samples")).notes)
+def test_location_outside_the_warehouses_of_odoo_gets_a_note(shop: TextImporter) -> None:
+    assert "'Samples' may be a virtual" in " ".join(load(shop, "set", odoo("Samples")).notes)
 
 
 @pytest.mark.parametrize(("sellable", "on_hand"), [(True, 0), (False, 3)])
 def test_existing_virtual_location_has_stock_only_if_unsellable(
-    shop: Shop, sellable: bool, on_hand: int
+    shop: TextImporter, sellable: bool, on_hand: int
 ) -> None:
     scrap = "Virtual Locations/Scrap"
     shop.store.put_location(scrap, sellable=sellable)
     shop.store.receive({"CUP": 2}, location=scrap)
-    report = shop.load("set", odoo(scrap))
+    report = load(shop, "set", odoo(scrap))
     assert shop.stock.get(f"CUP@{scrap}", 0) == on_hand
     assert ("read as 0" in " ".join(report.notes)) == sellable

@@ -6,6 +6,7 @@ import json
 from decimal import Decimal
 
 import pytest
+from support.files.text_imports import TextImporter
 
 from distinv import InventoryStore
 from distinv.errors import InvalidRequest
@@ -19,11 +20,7 @@ def store():
 
 @pytest.fixture
 def load(store, tmp_path):
-    def load(text, kind="set", **options):
-        (tmp_path / "file.csv").write_text(text)
-        return store.import_file(tmp_path / "file.csv", kind=kind, **options)
-
-    return load
+    return TextImporter(store, tmp_path / "file.csv", kind="set").run
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.files.text_imports import TextImporter
 
 from distinv import InventoryStore
 
@@ -18,11 +19,7 @@ def store():
 
 @pytest.fixture
 def load(store, tmp_path):
-    def load(text, **options):
-        (tmp_path / "stock.csv").write_text(text, "utf-8")
-        return store.import_file(tmp_path / "stock.csv", kind="set", **options)
-
-    return load
+    return TextImporter(store, tmp_path / "stock.csv", kind="set").run
 
 
 @pytest.mark.parametrize(

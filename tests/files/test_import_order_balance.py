@@ -17,11 +17,10 @@ from support.files.order_imports import (
     OrderImportStore,
     counts,
 )
+from support.inventory.archiving import archive_up_to
 from support.sweeps import sweep
 
 from distinv import Layout, calls
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 
 
 @pytest.fixture
@@ -33,8 +32,7 @@ def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
 def archive(shop: OrderImportStore) -> None:
     shop.receive({"C": 1})
     shop.now.now_us += WEEKS_US
-    record = shop.machine.last_record(shop.seq)
-    shop.execute([calls.Call((Archive(shop.seq, fingerprint(record), 0),), None, print)])
+    archive_up_to(shop, shop.seq)
 
 
 @dataclass

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.counting_shop import Shop
+from support.counting_shop import CountingShop
 
 from distinv.files.orders.order import Order
 
@@ -12,7 +12,7 @@ PLAIN = "reference,sku,quantity,reason"
 
 @pytest.fixture
 def shop(tmp_path):
-    with Shop(tmp_path) as store:
+    with CountingShop(tmp_path) as store:
         yield store
 
 

@@ -19,6 +19,7 @@ from support.files.order_imports import (
     OrderImportStore,
     counts,
 )
+from support.inventory.archiving import archive_up_to
 from support.sweeps import sweep
 
 from distinv import StatusCount, calls
@@ -26,8 +27,6 @@ from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest
 from distinv.files.orders import ledger as order_ledger
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 
 
 @pytest.fixture
@@ -263,8 +262,7 @@ def test_same_lines_at_another_time_are_asked_about(shop: OrderImportStore) -> N
 def test_order_that_may_be_archived_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     shop.now.now_us += WEEKS_US
-    record = shop.machine.last_record(shop.seq)
-    shop.execute([calls.Call((Archive(shop.seq, fingerprint(record), 0),), None, print)])
+    archive_up_to(shop, shop.seq)
     (question,) = shop.load(PLAIN, "1,A,2").questions
     skip, new = question.answers
     assert counts(shop.load(PLAIN, "1,A,2", **skip.options)) == (0, 0, 1)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.files.text_imports import write_lines
 
 from distinv import InventoryStore, PermissionDenied
 from distinv.api.backend import backend_of
@@ -22,18 +23,12 @@ def store() -> Iterator[InventoryStore]:
         yield store
 
 
-def write(folder: Path, *lines: str) -> Path:
-    path = folder / "file.csv"
-    path.write_text("\n".join(lines) + "\n")
-    return path
-
-
 def test_one_forbidden_location_stops_the_whole_import(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse", locations=["south"])
     lines = ["sku,quantity,location", *["MUG,1,south"] * 1_200, "MUG,1,north"]
-    path = write(tmp_path, *lines)
+    path = write_lines(tmp_path, *lines)
     for report in (
         store.import_file(path, kind="receive", dry_run=True),
         store.import_file(path, kind="receive"),
@@ -50,7 +45,7 @@ def test_import_creates_nothing_without_permission_to_edit_the_catalog(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse")
-    path = write(tmp_path, "sku,on_hand,location", "MUG,3,south", "CUP,1,south", "MUG,2,west")
+    path = write_lines(tmp_path, "sku,on_hand,location", "MUG,3,south", "CUP,1,south", "MUG,2,west")
     report = store.import_file(path, kind="set", create=True)
     assert (report.applied, [error.line for error in report.errors]) == (0, [3, 4])
     assert all("needs the 'catalogue' right" in error.message for error in report.errors)

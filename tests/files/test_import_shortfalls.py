@@ -1,10 +1,11 @@
 """Imports and their undo at levels with a shortfall."""
 
 import pytest
+from support.dated_shop import DatedShop, hour
+from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, Line
 from distinv.files.booking.batches import BATCH_ROWS
-from tests.support.dated_shop import DatedShop, hour
 
 
 @pytest.fixture
@@ -17,12 +18,7 @@ def shop():
 
 @pytest.fixture
 def load(shop, tmp_path):
-    def load(kind, *rows, **options):
-        path = tmp_path / "file.csv"
-        path.write_text("\n".join(rows))
-        return shop.import_file(path, kind=kind, **options)
-
-    return load
+    return TextImporter(shop, tmp_path / "file.csv").load
 
 
 def net(shop):

@@ -29,7 +29,7 @@ MORNING = "2026-03-02 08:00"
 every_kind = pytest.mark.parametrize("kind", TIMED_KINDS)
 
 
-class Shop(DatedShop):
+class EveningImportShop(DatedShop):
     def load(self, kind, *rows, **options):
         """Import rows in the evening, and apply them if they are a count."""
         if options.get("format") == "json":
@@ -63,7 +63,7 @@ class Shop(DatedShop):
 
 @pytest.fixture
 def shop(tmp_path):
-    with Shop() as opened:
+    with EveningImportShop() as opened:
         opened.file = tmp_path / "file"
         yield opened
 

@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 import anyio
 import pytest
 from support.checked_store import DAY_US, Clock, intercept
+from support.inventory.archiving import archive_up_to
 
 from distinv import (
     AlreadyExists,
@@ -24,8 +25,6 @@ from distinv import (
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded
 from distinv.files.booking import batches, undo
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 
 Load: TypeAlias = Callable[..., str]
 
@@ -443,11 +442,6 @@ def test_items_can_be_imported_again_after_each_undo(
         assert shop.undo_import(wrong).reverted_items == ("A",)
 
 
-def archive(shop: InventoryStore, seq: int) -> None:
-    record = shop.machine.last_record(seq)
-    shop.execute([calls.Call((Archive(seq, fingerprint(record), 0),), None, print)])
-
-
 def test_archiving_an_undo_does_not_make_the_next_import_apply_twice(
     shop: InventoryStore, load: Load, now: Clock
 ) -> None:
@@ -455,7 +449,7 @@ def test_archiving_an_undo_does_not_make_the_next_import_apply_twice(
     now.now_us += 6 * DAY_US
     again = load("receive", DELIVERY)
     now.now_us += 2 * DAY_US
-    archive(shop, undone.seq)
+    archive_up_to(shop, undone.seq)
     assert load("receive", DELIVERY) == again
     assert stock(shop) == [15, 15, 15]
     shop.undo_import(again)
@@ -467,7 +461,7 @@ def test_items_whose_earlier_values_are_archived_are_reported(
     shop: InventoryStore, load: Load, now: Clock
 ) -> None:
     now.now_us += 8 * DAY_US
-    archive(shop, shop.seq)
+    archive_up_to(shop, shop.seq)
     report = shop.undo_import(load("items", "sku,name A,x"))
     assert left(report) == [("A", 0, "any earlier values of the item have been archived")]
     assert report.kept_items == ()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.counting_shop import NINE, Shop, at
+from support.counting_shop import NINE, CountingShop, at
 
 from distinv import AnswerNeeded, calls
 from distinv.api import paging
@@ -15,7 +15,7 @@ CUPS = [f"CUP-{number}" for number in range(30)]
 @pytest.fixture
 def shop(tmp_path, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 30)
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         shop.execute([*map(calls.put_item, CUPS)])
         shop.receive(dict.fromkeys(CUPS, 30), occurred_at=at(6))
         yield shop

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 from support.checked_store import intercept
-from support.counting_shop import Shop, at
+from support.counting_shop import CountingShop, at
 from support.files.order_imports import UNDERSTOOD
 from support.sweeps import sweep
 
@@ -17,7 +17,7 @@ PLAIN = "reference,sku,quantity"
 
 @pytest.fixture
 def shop(tmp_path):
-    with Shop(tmp_path) as store:
+    with CountingShop(tmp_path) as store:
         yield store
         assert store.machine.problems() == []
 
@@ -154,7 +154,7 @@ def test_undo_import_takes_adjustments_that_cancel_out_off_their_references(shop
 
 def test_undo_import_of_returns_keeps_the_stock_right_under_protocol_3(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 3)
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         assert shop.machine.cluster_settings.protocol == 3
         for _ in range(3):
             imported = shop.load("orders", RETURNS, "1,A,5,2", "2,B,2,2")
@@ -248,7 +248,7 @@ def test_undated_return_that_was_counted_is_not_restocked_twice(shop):
 
 def test_undo_import_after_a_count_of_protocol_3_leaves_the_level(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 3)
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         imported = shop.load("receive", PLAIN, "X,A,5")
         shop.count(20)
         assert [remainder.quantity for remainder in undo(shop, imported).remaining] == [-5]

@@ -18,7 +18,7 @@ from typing import Any
 import anyio.lowlevel
 import pytest
 from machinery.disk import Disk
-from machinery.shops import ClusterShop, PartitionedShop, Shop, StoreShop
+from machinery.shops import ClusterShop, PartitionedShop, StockedShop, StoreShop
 from machinery.tills import insist_on_borrowing, observe_callers
 from machinery.ways import (
     BLOCKING_CLIENTS,
@@ -95,14 +95,14 @@ async def shop(
     disk: Disk,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-) -> AsyncIterator[Shop]:
+) -> AsyncIterator[StockedShop]:
     if way in WITH_THREADS:
         _share_virtual_time_with_threads(monkeypatch)
         observe_callers(monkeypatch)
     if way == "blocking-borrowed":
         insist_on_borrowing(monkeypatch)
     if way == "store":
-        shop: Shop = StoreShop(tmp_path, disk)
+        shop: StockedShop = StoreShop(tmp_path, disk)
     elif way in PARTITIONED_CLIENTS:
         shop = PartitionedShop(tmp_path, disk, way)
     else:

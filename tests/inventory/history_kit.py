@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-import sqlite3
-from contextlib import closing
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from attrs import evolve
 from inventory_kit import DAY_US, Log, outcome
+from support.inventory.archiving import archive_call
+from support.inventory.tampering import tamper
 
 from distinv import calls
 from distinv.api import query_builders
 from distinv.api.calls import Call, together
 from distinv.config import SECOND, Limits
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import Record, fingerprint
+from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.salvage import salvage
@@ -80,11 +79,14 @@ class History(Log):
         command = together([each for step in steps for each in step.operations], None)
         return outcome(self.send(self._session, self._number, command, self._number))
 
-    def run(self, *steps: Call[Any], after_us: int = HOUR_US) -> int:
-        """Return the seq of a command that must be accepted."""
+    def accepted(self, *steps: Call[Any], after_us: int = HOUR_US) -> Accepted:
         result = self.attempt(*steps, after_us=after_us)
         assert isinstance(result, Accepted), result
-        return result.seq
+        return result
+
+    def run(self, *steps: Call[Any], after_us: int = HOUR_US) -> int:
+        """Return the seq of a command that must be accepted."""
+        return self.accepted(*steps, after_us=after_us).seq
 
     def rejection(self, *steps: Call[Any]) -> int:
         """Return the reason of a command that must be rejected."""
@@ -107,16 +109,13 @@ class History(Log):
         return skus
 
     def archiving(self, seq: int, step_lines: int = 1_000) -> Call[Any]:
-        operation = Archive(seq, fingerprint(self.record(seq)), 0, step_lines)
-        return together((operation,), None)
+        return archive_call(self.machine, seq, step_lines=step_lines)
 
     def salvage(self, *damage: str) -> None:
         """Damage the file with these statements, and continue with a salvaged copy."""
         path = Path(self.machine.path)
         self.machine.close()
-        with closing(sqlite3.connect(path)) as database, database:
-            for statement in damage:
-                assert database.execute(statement).rowcount
+        tamper(path, *damage)
         salvage(path, path.with_name("salvaged"))
         self.machine = StateMachine(str(path.with_name("salvaged")))
 

@@ -11,6 +11,8 @@ from support.checked_store import Clock as Clock
 from support.checked_store import intercept as intercept
 from support.checked_store import open_shop as open_shop
 
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.config import Limits
 from distinv.entry import (
@@ -82,3 +84,12 @@ class Log:
 def outcome(applied: Applied) -> Outcome:
     assert applied.kind == "result"
     return decode_outcome(applied.result)
+
+
+def from_another_client(store, call):
+    """Send a command that no open block observes."""
+    return run_now(backend_of(store).send(call, None))
+
+
+def on_hand(store: CheckedStore, sku: str = "A", location: str = "main") -> int:
+    return store.level(sku, location).on_hand

@@ -76,7 +76,7 @@ def result_of(method: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
         return plain(error)
 
 
-class Shop(RuleBasedStateMachine):
+class StoreAndModel(RuleBasedStateMachine):
     """Runs every step in both a store and the reference model."""
 
     def __init__(self) -> None:
@@ -182,4 +182,4 @@ class Shop(RuleBasedStateMachine):
 @pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_store_matches_reference_model(examples: int) -> None:
     chosen = settings(max_examples=examples, stateful_step_count=40, report_multiple_bugs=False)
-    run_state_machine_as_test(Shop, settings=chosen)
+    run_state_machine_as_test(StoreAndModel, settings=chosen)

@@ -32,7 +32,7 @@ STEP_US = 6 * 60 * 1_000_000
 Key = tuple[str, str]
 
 
-class Shop:
+class ShelfSimulation:
     def __init__(self, seed: int, store: InventoryStore, clock: Clock) -> None:
         self.random, self.store, self.clock = Random(seed), store, clock
         self.shelf = dict.fromkeys(LEVELS, PLENTY)
@@ -225,7 +225,7 @@ class Shop:
 def test_books_end_at_the_shelf_plus_the_thefts_that_no_count_has_seen(seed: int) -> None:
     clock = Clock()
     with InventoryStore(clock=clock) as store:
-        shop = Shop(seed, store, clock)
+        shop = ShelfSimulation(seed, store, clock)
         shop.run(shop.random.choice([20, 40, 80]))  # A late count would hide earlier faults.
         assert {key: store.level(*key).on_hand for key in LEVELS} == {
             key: shop.shelf[key] + sum(quantity for _, quantity in shop.unnoticed[key])

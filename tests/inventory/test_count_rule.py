@@ -7,42 +7,24 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
-from inventory_kit import Clock, Log, outcome
+from inventory_kit import Log, outcome
+from support.checked_store import ClockedStore
+from support.inventory.archiving import archive_up_to
 
-from distinv import AlreadyExists, InventoryStore, QuantityExceeded, Rejected, calls
-from distinv.api.backend import backend_of
-from distinv.api.blocking import run_now
-from distinv.api.calls import together
+from distinv import AlreadyExists, QuantityExceeded, Rejected, calls
 from distinv.inventory.apply import counting, timeline
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rejections import Reason
 from distinv.model import datetime_of
 from distinv.wire.batch import ClusterSettings
 
 
-class Shop(InventoryStore):
-    def __init__(self):
-        self.time = Clock()
-        super().__init__(clock=self.time)
-
-    def moment(self, minutes=60):
-        """Return a time that is later than all commands so far, and earlier than the next."""
-        self.time.now_us += 2 * minutes * 60_000_000
-        return datetime_of(self.time.now_us) - timedelta(minutes=minutes)
-
-    def archive_to(self, seq):
-        archive = Archive(seq, fingerprint(self.machine.last_record(seq)), 0, 40)
-        run_now(backend_of(self).send(together((archive,), None), None))
-
-    @property
-    def mugs(self):
-        return self.level("MUG").on_hand
+def mugs_in(shop):
+    return shop.level("MUG").on_hand
 
 
 @pytest.fixture
 def shop():
-    with Shop() as shop:
+    with ClockedStore() as shop:
         shop.put_location("kiosk")
         shop.put_item("MUG")
         shop.put_item("CUP")
@@ -70,16 +52,16 @@ def test_back_dated_count_keeps_later_sales(shop, count):
     morning = shop.moment()
     shop.purchase({"MUG": 5})
     count(19, morning, before=[calls.purchase({"MUG": 1})])
-    assert shop.mugs == 13
+    assert mugs_in(shop) == 13
 
 
 def test_superseded_count_applies_once_the_later_count_is_reversed(shop, count):
     monday = shop.moment()
     tuesday = count(11)
     count(18, monday)
-    assert shop.mugs == 11
+    assert mugs_in(shop) == 11
     shop.reverse(tuesday)
-    assert shop.mugs == 18
+    assert mugs_in(shop) == 18
 
 
 @pytest.mark.parametrize("wrong", [20, 28])
@@ -88,7 +70,7 @@ def test_reversed_count_releases_the_delivery_that_it_absorbed(shop, count, wron
     seq = count(wrong)
     shop.receive({"MUG": 100}, occurred_at=delivered)
     shop.reverse(seq)
-    assert shop.mugs == 120
+    assert mugs_in(shop) == 120
 
 
 def test_reversed_count_does_not_revive_a_reversed_delivery(shop, count):
@@ -96,7 +78,7 @@ def test_reversed_count_does_not_revive_a_reversed_delivery(shop, count):
     seq = count(28)
     shop.reverse(delivery)
     shop.reverse(seq)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_count_contains_only_the_earlier_operations_of_its_command(shop, count):
@@ -104,29 +86,29 @@ def test_count_contains_only_the_earlier_operations_of_its_command(shop, count):
     wrong = count(99)
     redo = shop.reverse(seq).seq
     shop.reverse(wrong)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
     shop.reverse(redo)
-    assert shop.mugs == 9
+    assert mugs_in(shop) == 9
 
 
 def test_count_contains_a_recent_movement_that_was_entered_before_it(shop, count):
     delivered, counted = shop.moment(1), shop.moment(1)
     shop.receive({"MUG": 5}, occurred_at=delivered)
     count(25, counted)
-    assert shop.mugs == 25
+    assert mugs_in(shop) == 25
 
 
 def test_count_cannot_lie_in_the_future(shop, count):
     count(20, shop.moment() + timedelta(days=365))
     shop.purchase({"MUG": 5}, occurred_at=shop.moment())
-    assert shop.mugs == 15
+    assert mugs_in(shop) == 15
 
 
 def test_late_shipment_of_a_backorder_needs_no_stock_if_a_count_contains_it(shop, count):
     order, shipped = shop.backorder({"MUG": 25}), shop.moment()
     count(0)
     assert shop.fulfill(order, occurred_at=shipped).state == "fulfilled"
-    assert shop.mugs == 0
+    assert mugs_in(shop) == 0
 
 
 def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, count):
@@ -135,12 +117,12 @@ def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, co
     with pytest.raises(Rejected, match="Count it again"):
         shop.reverse(seq)
     hidden = count(3, then)
-    assert shop.mugs == 7
+    assert mugs_in(shop) == 7
     shop.reverse(overwrite)
-    assert shop.mugs == 3
+    assert mugs_in(shop) == 3
     shop.reverse(hidden)
     shop.reverse(seq)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_overwritten_line_without_a_variance_does_not_prevent_a_reversal(shop):
@@ -148,7 +130,7 @@ def test_overwritten_line_without_a_variance_does_not_prevent_a_reversal(shop):
     seq = shop.apply_count(sheet).seq
     shop.set_on_hand("CUP", 7, force=True)
     shop.reverse(seq)
-    assert (shop.mugs, shop.available("CUP")) == (20, 7)
+    assert (mugs_in(shop), shop.available("CUP")) == (20, 7)
 
 
 def test_count_is_rejected_across_a_change_of_unit(shop, count):
@@ -168,7 +150,7 @@ def test_count_reads_only_the_history_after_its_time_and_within_a_budget(shop, c
         count(20, long_ago)
     for seq in count(1, shop.moment()), count(2):
         shop.reverse(seq)
-    assert shop.mugs == 120
+    assert mugs_in(shop) == 120
 
 
 def test_correction_gives_each_operation_its_own_time(shop, count):
@@ -179,7 +161,7 @@ def test_correction_gives_each_operation_its_own_time(shop, count):
     with pytest.raises(Rejected, match="ambiguous"):
         shop.reverse(seq, {"MUG": 2})
     shop.reverse(seq)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_late_sale_with_locations_is_rejected_if_the_choice_matters(shop, count):
@@ -189,9 +171,9 @@ def test_late_sale_with_locations_is_rejected_if_the_choice_matters(shop, count)
         shop.ship({"MUG": 5}, **options)
     count(15)
     sale = shop.ship({"MUG": 5}, **options).seq
-    assert shop.mugs == 15
+    assert mugs_in(shop) == 15
     shop.reverse(sale, {"MUG": 1})
-    assert shop.mugs == 16
+    assert mugs_in(shop) == 16
 
 
 def test_late_sale_does_not_fall_back_to_a_location_that_never_had_the_item(shop):
@@ -207,11 +189,11 @@ def test_count_that_is_reversed_in_parts_never_happened(shop, count):
     seq = count(28)
     shop.receive({"MUG": 100}, occurred_at=delivered)
     shop.reverse(seq, {"MUG": 3})
-    assert shop.mugs == 25
+    assert mugs_in(shop) == 25
     rest = shop.reverse(seq).seq
-    assert shop.mugs == 120
+    assert mugs_in(shop) == 120
     shop.reverse(rest)
-    assert shop.mugs == 25
+    assert mugs_in(shop) == 25
 
 
 @pytest.mark.parametrize(
@@ -254,10 +236,10 @@ def test_later_of_two_counts_in_one_command_wins_in_any_order_of_applying(shop, 
         shop.record_count(sheets[99], {"MUG": 99})
         applied = {units: shop.apply_count(sheets[units]) for units in order if units in sheets}
         shop.reverse(applied[99])
-        assert shop.mugs == 7, (kinds, order)
+        assert mugs_in(shop) == 7, (kinds, order)
         if 7 in applied:
             shop.reverse(applied[7])
-            assert shop.mugs == 5, (kinds, order)
+            assert mugs_in(shop) == 5, (kinds, order)
 
 
 def test_partial_reversal_of_counts_at_one_instant_matters_only_for_the_later_one(shop):
@@ -265,10 +247,10 @@ def test_partial_reversal_of_counts_at_one_instant_matters_only_for_the_later_on
     sheet = shop.open_count()
     both = shop.execute([first, second, calls.record_count(sheet, {"MUG": 50})])
     shop.reverse(both, {"MUG": 1})
-    assert shop.mugs == 39
+    assert mugs_in(shop) == 39
     shop.apply_count(sheet)
     shop.reverse(both, {"MUG": 1})
-    assert shop.mugs == 50
+    assert mugs_in(shop) == 50
 
 
 def test_reversal_of_a_stocktake_searches_only_the_levels_that_have_moved(shop):
@@ -277,7 +259,7 @@ def test_reversal_of_a_stocktake_searches_only_the_levels_that_have_moved(shop):
     shop.purchase({"MUG": 1})
     with patch.object(counting, "resolve", wraps=counting.resolve) as resolve:
         shop.reverse(applied)
-    assert (resolve.call_count, shop.mugs, shop.available("CUP")) == (1, 19, 20)
+    assert (resolve.call_count, mugs_in(shop), shop.available("CUP")) == (1, 19, 20)
 
 
 def test_reversal_of_ordinary_movements_needs_no_search(shop, count):
@@ -287,21 +269,21 @@ def test_reversal_of_ordinary_movements_needs_no_search(shop, count):
     with patch.object(counting, "resolve", wraps=counting.resolve) as resolve:
         shop.reverse(sale)
         shop.reverse(later_sale)
-    assert (resolve.call_count, shop.mugs, shop.available("CUP")) == (0, 12, 20)
+    assert (resolve.call_count, mugs_in(shop), shop.available("CUP")) == (0, 12, 20)
 
 
 def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
     before = shop.moment()
     sale = shop.purchase({"MUG": 5})
     after = shop.moment(minutes=10_000)
-    shop.archive_to(sale.seq)
+    archive_up_to(shop, sale.seq, step_lines=40)
     shop.purchase({"MUG": 1})
     with pytest.raises(Rejected, match="archived or lost"):
         count(19, before)
     seq = count(12, after)
-    assert shop.mugs == 11
+    assert mugs_in(shop) == 11
     shop.reverse(seq)
-    assert shop.mugs == 14
+    assert mugs_in(shop) == 14
 
 
 def test_back_dated_correction_does_not_date_an_archived_mistake(shop, count):
@@ -311,10 +293,10 @@ def test_back_dated_correction_does_not_date_an_archived_mistake(shop, count):
     shop.moment(minutes=10_000)
     second = count(30)
     shop.reverse(mistake.seq, occurred_at=long_ago)
-    shop.archive_to(mistake.seq)
+    archive_up_to(shop, mistake.seq, step_lines=40)
     with pytest.raises(Rejected):  # Nothing shows whether the first count saw the mistake.
         shop.reverse(second)
-    assert shop.mugs == 30
+    assert mugs_in(shop) == 30
 
 
 @pytest.mark.parametrize("reason", [None, "returned", "correction"])
@@ -322,7 +304,7 @@ def test_return_to_a_level_that_the_sale_also_counted_keeps_the_count(shop, coun
     shop.transfer({"MUG": 5}, source="main", destination="kiosk")
     both = count(12, before=[calls.purchase({"MUG": 2}, location="kiosk")])
     shop.reverse(both, location="main", reason=reason)
-    assert (shop.mugs, shop.machine.problems()) == (14, [])
+    assert (mugs_in(shop), shop.machine.problems()) == (14, [])
 
 
 def test_command_pays_only_once_for_reading_its_own_operations(shop, monkeypatch):
@@ -349,12 +331,12 @@ def test_return_replaces_a_plain_reversal_that_restocked_nothing(shop, count):
     sale = shop.purchase({"MUG": 3}).seq
     count(17)
     shop.reverse(sale)
-    assert shop.mugs == 17
+    assert mugs_in(shop) == 17
     shop.reverse(sale, {"MUG": 1}, reason="returned")
     shop.reverse(sale, reason="returned")
     with pytest.raises(AlreadyExists):
         shop.reverse(sale, reason="returned")
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 @pytest.mark.parametrize("how", [{}, {"restock": False}, {"location": "kiosk"}])
@@ -368,7 +350,7 @@ def test_reversing_a_return_restores_as_much_allowance_as_it_reverses(shop, how)
     shop.reverse(sale, {"MUG": 3})
     with pytest.raises(QuantityExceeded):
         shop.reverse(rest)
-    assert (shop.mugs, shop.available("MUG")) == (20, 20)
+    assert (mugs_in(shop), shop.available("MUG")) == (20, 20)
 
 
 @pytest.mark.parametrize("sku", ["MUG", "CUP"])
@@ -379,7 +361,7 @@ def test_item_that_left_in_an_exchange_can_be_returned_once(shop, count, sku):
     shop.reverse(exchange, {"MUG": 1})
     with pytest.raises(QuantityExceeded, match=r"left to reverse\."):
         shop.reverse(exchange, reason="returned")
-    assert (shop.mugs, shop.available("CUP")) == (20, 20)
+    assert (mugs_in(shop), shop.available("CUP")) == (20, 20)
 
 
 def test_protocol_3_return_that_is_called_a_correction_has_no_certain_time():
@@ -419,7 +401,7 @@ def test_partial_undo_restores_only_the_units_that_it_moves(shop, received, sold
     both = shop.execute([calls.receive({"MUG": received}), calls.purchase({"MUG": sold})])
     shop.reverse(shop.reverse(both), {"MUG": 2})
     shop.reverse(both)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_part_that_equals_the_net_change_is_not_the_whole_command(shop, count):
@@ -430,7 +412,7 @@ def test_part_that_equals_the_net_change_is_not_the_whole_command(shop, count):
         shop.reverse(both, {"MUG": 3}, reason="correction")
     shop.reverse(shop.reverse(both))
     shop.reverse(both)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_partial_undo_of_a_reversal_that_moved_nothing_restores_nothing(shop):
@@ -448,7 +430,7 @@ def test_undone_exchange_can_only_be_redone_as_a_whole(shop):
         shop.reverse(undo, {"MUG": 1})
     for each in (undo, exchange, delivery):
         shop.reverse(each)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def drift_after_reversing_everything(shop, seed):
@@ -467,7 +449,7 @@ def drift_after_reversing_everything(shop, seed):
     for seq in reversed(bookings):
         with suppress(AlreadyExists):
             shop.reverse(seq)
-    return shop.mugs - before
+    return mugs_in(shop) - before
 
 
 def test_reversing_the_rest_of_every_booking_restores_the_level(shop):
@@ -483,18 +465,18 @@ def test_archived_sale_cannot_be_returned_twice(shop):
     shop.moment(minutes=10_000)
     undo = shop.reverse(shop.reverse(sale, reason="returned"))
     second = shop.reverse(sale, reason="returned")
-    shop.archive_to(sale.seq)
+    archive_up_to(shop, sale.seq, step_lines=40)
     with pytest.raises(Rejected, match="Use adjust"):
         shop.reverse(undo)
     shop.reverse(second)
-    assert shop.mugs == 15
+    assert mugs_in(shop) == 15
 
 
 def test_partly_undone_write_off_of_an_archived_sale_has_nothing_left(shop):
     sale = shop.purchase({"MUG": 5})
     shop.moment(minutes=10_000)
     shop.reverse(write_off := shop.reverse(sale, restock=False), {"MUG": 2})
-    shop.archive_to(sale.seq)
+    archive_up_to(shop, sale.seq, step_lines=40)
     with pytest.raises(QuantityExceeded):
         shop.reverse(write_off)
 
@@ -507,7 +489,7 @@ def test_write_off_from_a_command_that_received_more_is_reversed_unit_by_unit(sh
         shop.reverse(sale.seq, lines={"MUG": 2}, reason="returned")
     shop.reverse(mistake.seq, lines={"MUG": 2})
     shop.reverse(sale.seq, lines={"MUG": 3}, reason="returned")
-    assert shop.mugs == 26
+    assert mugs_in(shop) == 26
 
 
 def test_two_write_offs_in_one_command_are_counted_once_each(shop):
@@ -522,7 +504,7 @@ def test_partial_reversal_reaches_the_sale_through_a_series_of_reversals(shop):
     again = shop.reverse(shop.reverse(shop.reverse(sale, {"MUG": 2})))
     shop.reverse(again, {"MUG": 1})
     shop.reverse(sale)
-    assert shop.mugs == 20
+    assert mugs_in(shop) == 20
 
 
 def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, monkeypatch):
@@ -532,7 +514,7 @@ def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, 
         shop.receive({"MUG": 1})
     shop.put_item("MUG", name="Mug")
     count(19, morning)
-    assert shop.mugs == 119
+    assert mugs_in(shop) == 119
 
 
 @pytest.mark.parametrize("reason", ["count", "correction"])
@@ -541,7 +523,7 @@ def test_receipt_lists_a_superseded_set_on_hand_also_when_it_is_replayed(shop, r
     assert not shop.set_on_hand("MUG", 20, force=True, reason=reason).superseded
     for _ in range(2):
         (line,) = shop.set_on_hand("MUG", 18, force=True, **about).superseded
-        assert (line.sku, line.counted, line.superseded, shop.mugs) == ("MUG", 18, True, 20)
+        assert (line.sku, line.counted, line.superseded, mugs_in(shop)) == ("MUG", 18, True, 20)
 
 
 def apply_after_upgrade(steps_of):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, on_hand
 
 from distinv import (
     AlreadyExists,
@@ -43,10 +43,6 @@ def recorded(store: CheckedStore, location: str = "main", **lines: int) -> Count
 
 def counted(store: CheckedStore, location: str = "main", **lines: int) -> Receipt:
     return store.apply_count(recorded(store, location, **lines))
-
-
-def on_hand(store: CheckedStore, sku: str = "A", location: str = "main") -> int:
-    return store.level(sku, location).on_hand
 
 
 # --- Overlapping stocktakes -------------------------------------------------------------------

@@ -5,6 +5,7 @@ from contextlib import closing
 from random import Random
 
 import pytest
+from support.inventory.tampering import tamper
 
 from benchmarks.damaged_files import damage
 from benchmarks.damaged_store import LIMITS, Shop, append, run
@@ -18,12 +19,6 @@ from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
-
-
-def tamper(path, *statements):
-    with closing(sqlite3.connect(path)) as database, database:
-        for statement in statements:
-            assert database.execute(statement).rowcount
 
 
 def test_damaged_history_fails_only_the_calls_that_need_it(tmp_path):

@@ -71,11 +71,11 @@ class OnStore:
         return self.store.machine
 
 
-Shop = OnCluster | OnStore
+Deployment = OnCluster | OnStore
 
 
 @asynccontextmanager
-async def open_shop(kind: str, directory: Path) -> AsyncIterator[Shop]:
+async def open_shop(kind: str, directory: Path) -> AsyncIterator[Deployment]:
     if kind == "cluster":
         async with MemoryCluster(1) as cluster, cluster.client() as client:
             await client.put_item("A")
@@ -91,11 +91,11 @@ async def open_shop(kind: str, directory: Path) -> AsyncIterator[Shop]:
 
 # --- probes, which return whether the inventory permits `size` of what a limit measures -----------
 
-Probe = Callable[[Shop, int], Awaitable[bool]]
+Probe = Callable[[Deployment, int], Awaitable[bool]]
 
 
-def by_commands(use: Callable[[Shop, int], Awaitable[object]]) -> Probe:
-    async def probe(shop: Shop, size: int) -> bool:
+def by_commands(use: Callable[[Deployment, int], Awaitable[object]]) -> Probe:
+    async def probe(shop: Deployment, size: int) -> bool:
         try:
             await use(shop, size)
         except DistinvError:
@@ -112,7 +112,7 @@ def by_call(build: Callable[[int], Any]) -> Probe:
 def by_log(use: Callable[[Log, int], bool]) -> Probe:
     """Probe a limit that callers cannot observe directly, in a log with the shop's limits."""
 
-    async def probe(shop: Shop, size: int) -> bool:
+    async def probe(shop: Deployment, size: int) -> bool:
         log = Log(StateMachine())
         log.append(
             ClusterSettings(NEWEST_PROTOCOL, encode_limits(shop.machine.limits, NEWEST_PROTOCOL))
@@ -122,12 +122,12 @@ def by_log(use: Callable[[Log, int], bool]) -> Probe:
     return probe
 
 
-async def run_in_parts(shop: Shop, commands: list[Any], step: int = 5_000) -> None:
+async def run_in_parts(shop: Deployment, commands: list[Any], step: int = 5_000) -> None:
     for start in range(0, len(commands), step):
         await shop.run(*commands[start : start + step])
 
 
-async def count_skus(shop: Shop, size: int) -> None:
+async def count_skus(shop: Deployment, size: int) -> None:
     skus = [f"sku-{number}" for number in range(size)]
     step = min(size // 2, 2_500)
     await run_in_parts(shop, [calls.put_item(sku) for sku in skus], step)
@@ -137,11 +137,11 @@ async def count_skus(shop: Shop, size: int) -> None:
         await shop.run(calls.record_count(count, dict.fromkeys(skus[start : start + step], 1)))
 
 
-async def reserve_for(shop: Shop, size: int) -> None:
+async def reserve_for(shop: Deployment, size: int) -> None:
     await shop.run(calls.receive({"A": 1}), calls.reserve({"A": 1}, ttl=size / SECOND))
 
 
-async def reserve_lines(shop: Shop, size: int) -> None:
+async def reserve_lines(shop: Deployment, size: int) -> None:
     skus = [f"sku-{number}" for number in range(min(size, 5_000))]
     await shop.run(*map(calls.put_item, skus))
     await shop.run(calls.receive(dict.fromkeys(skus, 100)))
@@ -149,28 +149,28 @@ async def reserve_lines(shop: Shop, size: int) -> None:
         await shop.run(calls.reserve(dict.fromkeys(skus[: size - start], 1)))
 
 
-async def use_keys(shop: Shop, size: int) -> None:
+async def use_keys(shop: Deployment, size: int) -> None:
     for number in range(size):
         await shop.run(calls.receive({"A": 1}), idempotency_key=f"key-{number}")
 
 
-async def use_long_key(shop: Shop, size: int) -> None:
+async def use_long_key(shop: Deployment, size: int) -> None:
     await shop.run(calls.receive({"A": 1}), idempotency_key="x" * size)
 
 
-async def add_locations(shop: Shop, size: int) -> None:
+async def add_locations(shop: Deployment, size: int) -> None:
     await run_in_parts(shop, [calls.put_location(f"at-{number}") for number in range(size - 1)])
 
 
-async def open_counts(shop: Shop, size: int) -> None:
+async def open_counts(shop: Deployment, size: int) -> None:
     await shop.run(*[calls.open_count()] * size)
 
 
-async def send_bytes(shop: Shop, size: int) -> None:
+async def send_bytes(shop: Deployment, size: int) -> None:
     await shop.run(*[calls.receive({"A": 1}, note="x" * 1_000)] * (size // 1_000 + 1))
 
 
-async def record_bytes(shop: Shop, size: int) -> None:
+async def record_bytes(shop: Deployment, size: int) -> None:
     """Change an item repeatedly. The ledger records the whole item each time."""
     await shop.run(calls.put_item("A", attributes={"text": "x" * 1_000}))
     await shop.run(*[calls.put_item("A", name=str(number)) for number in range(size // 1_000 + 1)])

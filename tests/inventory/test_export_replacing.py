@@ -11,12 +11,10 @@ from typing import Any
 import pytest
 from inventory_kit import DAY_US, CheckedStore, intercept
 from msgspec.structs import replace
+from support.inventory.archiving import archive_up_to
 
-from distinv import calls
 from distinv.errors import Unavailable
 from distinv.files.export import writing
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.queries import History
 
 POSIX = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX files")
@@ -92,5 +90,4 @@ def test_export_fails_if_its_changes_leave_the_history(
 
 def archive_everything(shop: CheckedStore) -> None:
     shop.now.now_us += 7 * DAY_US
-    archive = Archive(shop.seq, fingerprint(shop.machine.last_record(shop.seq)), 0)
-    shop.execute([calls.Call((archive,), None, print)])
+    archive_up_to(shop, shop.seq)

@@ -3,12 +3,11 @@
 import csv
 
 import pytest
+from support.dated_shop import DatedShop, hour
+from support.inventory.archiving import archive_up_to
 
-from distinv import InventoryStore, calls
+from distinv import InventoryStore
 from distinv.files.doubts import with_new_columns
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
-from tests.support.dated_shop import DatedShop, hour
 
 
 @pytest.fixture
@@ -35,8 +34,7 @@ def rows(shop, tmp_path):
 
 
 def archive(shop, seq):
-    operation = Archive(seq, fingerprint(shop.machine.last_record(seq)), 0)
-    shop.at(24 * 10).execute([calls.Call((operation,), None, print)])
+    archive_up_to(shop.at(24 * 10), seq)
 
 
 def test_levels_have_the_column_only_while_one_is_short(shop, tmp_path):

@@ -14,7 +14,7 @@ from itertools import count, product
 
 import anyio
 import pytest
-from inventory_kit import Log, intercept, outcome
+from inventory_kit import Log, from_another_client, intercept, outcome
 
 from distinv import (
     InsufficientStock,
@@ -28,7 +28,6 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import Backend, backend_of
-from distinv.api.blocking import run_now
 from distinv.api.calls import together
 from distinv.api.hold_attempts import OPEN_ATTEMPTS
 from distinv.inventory.apply.machine import StateMachine
@@ -233,11 +232,6 @@ def test_block_leaves_the_commit_of_another_attempt_on_its_client(store, commits
             store.commit(store.reserve(VASE, idempotency_key="order"))
 
     assert fails_in(store, body) == "committed"
-
-
-def from_another_client(store, call):
-    """Send a command that no open block observes."""
-    return run_now(backend_of(store).send(call, None))
 
 
 @pytest.mark.parametrize("commit", COMMITS.values(), ids=COMMITS)

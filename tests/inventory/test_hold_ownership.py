@@ -10,7 +10,7 @@ from contextvars import copy_context
 
 import anyio
 import pytest
-from inventory_kit import intercept
+from inventory_kit import from_another_client, intercept
 
 from distinv import (
     InventoryStore,
@@ -56,10 +56,6 @@ def old_store(store):
 
     intercept(store, "send", reject_newer)
     return store
-
-
-def from_another_client(store, call):
-    return run_now(backend_of(store).send(call, None))
 
 
 def test_commits_inside_a_nested_block_belong_to_the_outer_block(store):

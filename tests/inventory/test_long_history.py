@@ -31,7 +31,7 @@ BUFFERED = evolve(SMALL, ledger_block_rows=10**6, index_step_rows=10**6)
 """The same shared limits, but neither a block nor a shard is ever written."""
 
 
-class Shop(Log):
+class KeyedSalesLog(Log):
     """A log with one session and two items in stock."""
 
     def __init__(self, path: Path | str, limits: Limits = SMALL, protocol: int = 3) -> None:
@@ -66,8 +66,8 @@ class Shop(Log):
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    shop = Shop(tmp_path / "store")
+def shop(tmp_path: Path) -> Iterator[KeyedSalesLog]:
+    shop = KeyedSalesLog(tmp_path / "store")
     yield shop
     shop.machine.close()
 
@@ -100,7 +100,7 @@ def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
             "_hash",
             lambda text, size: bytes([real(text, size)[0] & 0xF0]).ljust(size, b"\0"),
         )
-    shop = Shop(tmp_path / "store", protocol=2)
+    shop = KeyedSalesLog(tmp_path / "store", protocol=2)
     live: dict[str, tuple[int, int]] = {}
     by_reference: dict[str, list[int]] = {f"r{n}": [] for n in range(5)}
     for step in range(700):
@@ -143,7 +143,7 @@ def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
 
 def test_default_key_limit_ends_with_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keys, "KEYS_MAX_BEFORE_PROTOCOL_3", 2)
-    shop = Shop(":memory:", protocol=2)
+    shop = KeyedSalesLog(":memory:", protocol=2)
     first, _, third = (shop.sell(key) for key in "abc")
     assert third.code == "too_many_keys"
     shop.configure(3)
@@ -153,7 +153,7 @@ def test_default_key_limit_ends_with_protocol_2(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_explicit_key_limit_survives_the_upgrade() -> None:
-    shop = Shop(":memory:", evolve(SMALL, keys_max=2), protocol=2)
+    shop = KeyedSalesLog(":memory:", evolve(SMALL, keys_max=2), protocol=2)
     shop.sell("a")
     shop.configure(3)
     shop.sell("b")
@@ -161,14 +161,16 @@ def test_explicit_key_limit_survives_the_upgrade() -> None:
     assert shop.machine.problems() == []
 
 
-def test_key_with_another_payload_is_rejected_after_its_row_is_in_a_block(shop: Shop) -> None:
+def test_key_with_another_payload_is_rejected_after_its_row_is_in_a_block(
+    shop: KeyedSalesLog,
+) -> None:
     for key in "abcdefg":
         shop.sell(key)
     assert shop.count("ledger_blocks") == 3
     assert shop.sell("a", sku="B").code == "idempotency_key_reused"
 
 
-def test_longer_retention_does_not_revive_an_expired_key(shop: Shop) -> None:
+def test_longer_retention_does_not_revive_an_expired_key(shop: KeyedSalesLog) -> None:
     """Servers delete expired index entries at different times, so a revived key would diverge."""
     shop.sell("expired")
     shop.now_us += 4 * DAY_US
@@ -182,7 +184,7 @@ def test_longer_retention_does_not_revive_an_expired_key(shop: Shop) -> None:
     assert shop.sell("live").replayed
 
 
-def test_key_is_live_in_the_entry_that_raises_the_retention_from_zero(shop: Shop) -> None:
+def test_key_is_live_in_the_entry_that_raises_the_retention_from_zero(shop: KeyedSalesLog) -> None:
     shop.configure(keys_kept_us=0)
     shop.append(
         ClusterSettings(3, encode_limits(SMALL, 3)),
@@ -194,7 +196,7 @@ def test_key_is_live_in_the_entry_that_raises_the_retention_from_zero(shop: Shop
     assert shop.sell("a").replayed
 
 
-def entries(shop: Shop, kind: str) -> int:
+def entries(shop: KeyedSalesLog, kind: str) -> int:
     size = (ledger_index.KeyIndex if kind == "key" else ledger_index.ReferenceIndex).ENTRY_BYTES
     select = f"SELECT total(length(entries)) FROM {kind}_index"
     return shop.machine._database.execute(select).fetchone()[0] // size
@@ -228,7 +230,7 @@ def test_key_filter_recognizes_new_keys_and_never_hides_a_used_one(
 
 @pytest.mark.slow
 def test_keys_move_through_the_tiers_until_they_expire(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch
+    shop: KeyedSalesLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ledger_index, "TIER_BITS", 1)
     for number in range(4_000):
@@ -248,7 +250,7 @@ def test_keys_move_through_the_tiers_until_they_expire(
 
 @pytest.mark.parametrize("size", [2, 3, 64, 67, 200])
 def test_keys_of_one_entry_are_checked_against_the_index_and_each_other(
-    shop: Shop, size: int
+    shop: KeyedSalesLog, size: int
 ) -> None:
     for number in range(300):  # This leaves some keys in memory and some in the table.
         shop.sell(f"old-{number}")
@@ -263,7 +265,7 @@ def test_keys_of_one_entry_are_checked_against_the_index_and_each_other(
 
 
 def test_crash_during_the_upgrade_leaves_the_earlier_schema(tmp_path: Path) -> None:
-    shop = Shop(tmp_path / "store", protocol=2)
+    shop = KeyedSalesLog(tmp_path / "store", protocol=2)
     shop.sell("before")
     shop.machine.flush()
     shop.configure(3)
@@ -279,7 +281,7 @@ def test_crash_during_the_upgrade_leaves_the_earlier_schema(tmp_path: Path) -> N
         assert shop.machine.problems() == []
 
 
-def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
+def test_snapshot_carries_the_keys_that_are_still_buffered(shop: KeyedSalesLog) -> None:
     for key in "abcdefg":
         shop.sell(key)
     snapshot = shop.machine.snapshot_writer(Path(shop.machine.path + ".snapshot"))()
@@ -289,14 +291,14 @@ def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
     assert all(shop.sell(key).replayed for key in "abcdefg")
 
 
-def test_reference_of_many_operations_is_indexed_once(shop: Shop) -> None:
+def test_reference_of_many_operations_is_indexed_once(shop: KeyedSalesLog) -> None:
     shop.run(calls.execute([calls.ship({"A": 1}, reference="big")] * 50))
     assert len(shop.machine._tables.ledger.index.references.unlogged) == 1
     assert len(seqs(shop.machine, reference="big")) == 50
 
 
 def test_commands_with_many_references_do_not_overfill_the_buffer() -> None:
-    shop = Shop(":memory:", evolve(SMALL, index_step_rows=2))
+    shop = KeyedSalesLog(":memory:", evolve(SMALL, index_step_rows=2))
     for command in range(20):
         shop.run(
             calls.execute([calls.ship({"A": 1}, reference=f"{command}-{n}") for n in range(200)])
@@ -308,7 +310,7 @@ def test_commands_with_many_references_do_not_overfill_the_buffer() -> None:
 
 def test_one_write_converts_a_bounded_number_of_old_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ledger_blocks, "_CONVERT_BYTES", 3_000)
-    shop = Shop(":memory:", evolve(SMALL, ledger_block_rows=1), protocol=2)
+    shop = KeyedSalesLog(":memory:", evolve(SMALL, ledger_block_rows=1), protocol=2)
     for _ in range(30):
         shop.run(calls.ship({"A": 1}, note="x" * 2_000))
     shop.configure(3)
@@ -335,7 +337,7 @@ def test_key_index_keeps_all_keys_when_a_full_range_of_buckets_grows(
         assert all(list(keys.newest_first(key)) == [int(key)] for key in hashes)
 
 
-def test_checking_the_references_reads_each_run_once(shop: Shop) -> None:
+def test_checking_the_references_reads_each_run_once(shop: KeyedSalesLog) -> None:
     database = shop.machine._database
     index, stored = ledger_index.ReferenceIndex(database), range(10, 5_000, 2)
     shop.machine._tables.begin()

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import anyio
 import pytest
-from support.counting_shop import SKUS, Shop, at
+from support.counting_shop import SKUS, CountingShop, at
 
 from distinv import (
     IdempotencyKeyReused,
@@ -36,7 +36,7 @@ SHEET = dict.fromkeys(SKUS, 25)
 @pytest.fixture
 def shop(tmp_path, monkeypatch):
     """Has sold 10 of each item since the count. One command can compare two lines."""
-    with Shop(tmp_path) as shop:
+    with CountingShop(tmp_path) as shop:
         for sku in SKUS * 10:
             shop.ship({sku: 1})
         shop.open_count()

@@ -2,7 +2,7 @@
 
 import csv
 
-from tests.support.dated_shop import DatedShop, hour
+from support.dated_shop import DatedShop, hour
 
 
 def test_sale_that_a_count_contained_stays_contained_after_another_late_count(tmp_path):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from inventory_kit import DAY_US, CheckedStore
+from inventory_kit import DAY_US, CheckedStore, on_hand
 
 from distinv import (
     AlreadyExists,
@@ -19,10 +19,6 @@ from distinv import (
 )
 from distinv.credentials import make_claims
 from distinv.inventory.protocol.commands import Command
-
-
-def on_hand(store: CheckedStore, sku: str = "A", location: str = "main") -> int:
-    return store.level(sku, location).on_hand
 
 
 def test_cancelling_after_a_return_brings_back_only_the_rest(shop: CheckedStore) -> None:

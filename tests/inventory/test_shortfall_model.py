@@ -9,12 +9,12 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 
 import pytest
+from support.shortfall_histories import KEYS, History, Key
+from support.signed_stock import Quantities, SignedLevel
+from support.sweeps import sweep
 
 from distinv.api.history import stock
 from distinv.model import datetime_of
-from tests.support.shortfall_histories import KEYS, History, Key
-from tests.support.signed_stock import Quantities, SignedLevel
-from tests.support.sweeps import sweep
 
 SEEDS = range(*map(int, os.environ.get("DISTINV_SHORTFALL_SEEDS", "0:60").split(":")))
 STEPS = 70

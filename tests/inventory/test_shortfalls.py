@@ -3,6 +3,7 @@
 from datetime import timedelta
 
 import pytest
+from support.dated_shop import DatedShop, hour
 
 from distinv import (
     CountBelowCommitted,
@@ -18,7 +19,6 @@ from distinv import (
 )
 from distinv.inventory.apply import timeline
 from distinv.inventory.protocol import commands
-from tests.support.dated_shop import DatedShop, hour
 
 
 @pytest.fixture

@@ -12,17 +12,9 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.inventory.past_stock import SMALL, PastStockStore, Stock
+from support.inventory.past_stock import SMALL, PastStockStore
 
-from distinv import (
-    DistinvError,
-    InvalidRequest,
-    Level,
-    Line,
-    UnknownItem,
-    UnknownLocation,
-    calls,
-)
+from distinv import DistinvError, InvalidRequest, Level, Line, UnknownItem, UnknownLocation, calls
 from distinv.api import query_builders
 from distinv.api.calls import Call
 from distinv.inventory.database.check import problems
@@ -34,6 +26,8 @@ from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import next_sampled
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.ledger_archive import read_ledger
+
+Stock = dict[tuple[str, str], Level]
 
 SKUS, LOCATIONS = ["A", "A", "A", "B", "C"], ["main", "main", "north"]
 

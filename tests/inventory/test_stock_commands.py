@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from inventory_kit import START_US, CheckedStore, Log, outcome
+from inventory_kit import START_US, CheckedStore, Log, on_hand, outcome
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits
@@ -40,10 +40,6 @@ MOVES: list[Move] = [
 every_move = pytest.mark.parametrize(
     "move", MOVES, ids=["receive", "ship", "purchase", "adjust", "transfer"]
 )
-
-
-def on_hand(store: CheckedStore, sku: str, location: str = "main") -> int:
-    return store.level(sku, location).on_hand
 
 
 # --- effects ----------------------------------------------------------------------------------

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import pytest
-from support.counting_shop import Shop, at
+from support.counting_shop import CountingShop, at
+from support.inventory.archiving import archive_up_to
 
 from distinv import InvalidRequest, InventoryStore, VersionMismatch
 from distinv.api import calls, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.inventory.protocol import queries
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.state import recent_counts
 
 
 @pytest.fixture
 def shop(tmp_path):
-    with Shop(tmp_path) as store:
+    with CountingShop(tmp_path) as store:
         yield store
 
 
@@ -54,8 +53,7 @@ def test_archived_count_is_left_out():
         now = at(12)
         seq = shop.apply_count(stocktake(shop, "A")).seq
         now = now.replace(month=5)
-        archive = Archive(seq, fingerprint(shop.machine.last_record(seq)), 0)
-        shop.execute([calls.together([archive], None)])
+        archive_up_to(shop, seq)
         assert uncounted(shop, shop.open_count()) == "B"
 
 

@@ -67,7 +67,7 @@ PAGE = 5
 
 
 @define
-class Shop:
+class PreparedStore:
     """A prepared store, and the ids and seqs that the cases refer to."""
 
     path: Path = Path()
@@ -86,7 +86,7 @@ class Shop:
     """An open stocktake that has found fewer units than are reserved."""
 
 
-def operation_cases(shop: Shop) -> dict[str, BaseOperation]:
+def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
     mug = (c.LineRow("MUG", 1),)
     counted = (c.LineRow("MUG-COUNTED", 1),)
     sourcing = c.Sourcing(("outlet", "main"), split=True, keep=1)
@@ -144,7 +144,7 @@ def operation_cases(shop: Shop) -> dict[str, BaseOperation]:
     }
 
 
-def query_cases(shop: Shop) -> dict[str, BaseQuery]:
+def query_cases(shop: PreparedStore) -> dict[str, BaseQuery]:
     levels = q.LevelListQuery("", None, None, None, PAGE)
     mugs = replace(levels, prefix="MUG")
     outlet = replace(levels, location="outlet")
@@ -203,7 +203,7 @@ def query_cases(shop: Shop) -> dict[str, BaseQuery]:
     }
 
 
-def cases(shop: Shop) -> dict[str, BaseOperation | BaseQuery]:
+def cases(shop: PreparedStore) -> dict[str, BaseOperation | BaseQuery]:
     return dict(**operation_cases(shop), **query_cases(shop))
 
 
@@ -229,7 +229,7 @@ def add_unrelated(store: InventoryStore, prefix: str, size: int) -> None:
         store.apply_count(count)
 
 
-def add_mugs(store: InventoryStore, clock: Clock, shop: Shop) -> None:
+def add_mugs(store: InventoryStore, clock: Clock, shop: PreparedStore) -> None:
     """Add everything that the cases touch."""
     for sku in ("MUG", "MUG-AWAITED", "MUG-COUNTED", "MUG-LOW", "MUG-UNUSED"):
         store.put_item(sku, barcodes=[f"code-{sku}"])
@@ -260,9 +260,9 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: Shop) -> None:
     shop.open_count_version = store.get_count(shop.open_count).version
 
 
-def build_shop(path: Path, size: int) -> Shop:
+def build_shop(path: Path, size: int) -> PreparedStore:
     """Put the mugs in the middle, by name and by time, so that no scan finds them early."""
-    shop = Shop(path)
+    shop = PreparedStore(path)
     clock = Clock()
     with InventoryStore(path, clock=clock, limits=LIMITS) as store:
         store.put_location("unused")
@@ -276,12 +276,12 @@ def build_shop(path: Path, size: int) -> Shop:
 
 
 @pytest.fixture(scope="module")
-def shops(tmp_path_factory: pytest.TempPathFactory) -> list[Shop]:
+def shops(tmp_path_factory: pytest.TempPathFactory) -> list[PreparedStore]:
     folder = tmp_path_factory.mktemp("shops")
     return [build_shop(folder / f"{size}.db", size) for size in (10, 100)]
 
 
-def work_of(name: str, shop: Shop, folder: Path, limits: Limits = LIMITS) -> Counter[str]:
+def work_of(name: str, shop: PreparedStore, folder: Path, limits: Limits = LIMITS) -> Counter[str]:
     """Run a case on a copy of the shop. It must succeed, because a rejection would be cheap."""
     case = cases(shop)[name]
     path = shutil.copy(shop.path, folder)
@@ -297,7 +297,7 @@ def work_of(name: str, shop: Shop, folder: Path, limits: Limits = LIMITS) -> Cou
 
 
 def growth_of(
-    name: str, shops: list[Shop], folder: Path, limits: Limits = LIMITS
+    name: str, shops: list[PreparedStore], folder: Path, limits: Limits = LIMITS
 ) -> dict[str, tuple[int, int]]:
     """Return the counters that grow, with their values in the small and the large shop."""
     small, large = [work_of(name, shop, folder, limits) for shop in shops]
@@ -309,31 +309,35 @@ def growth_of(
 
 
 def test_every_declaration_has_a_case() -> None:
-    covered = {type(case) for case in cases(Shop()).values()}
+    covered = {type(case) for case in cases(PreparedStore()).values()}
     assert covered == {*c.OPERATION_SINCE, *QUERIES}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in cases(Shop()) if name not in GROWING])
-def test_work_does_not_grow(name: str, shops: list[Shop], tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", [name for name in cases(PreparedStore()) if name not in GROWING])
+def test_work_does_not_grow(name: str, shops: list[PreparedStore], tmp_path: Path) -> None:
     growth = growth_of(name, shops, tmp_path)
     assert not growth, f"{name}: {growth}"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", GROWING)
-def test_exception_is_needed(name: str, shops: list[Shop], tmp_path: Path) -> None:
+def test_exception_is_needed(name: str, shops: list[PreparedStore], tmp_path: Path) -> None:
     assert growth_of(name, shops, tmp_path), "remove the case from GROWING"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROBING)
-def test_probing_decodes_no_unrelated_rows(name: str, shops: list[Shop], tmp_path: Path) -> None:
+def test_probing_decodes_no_unrelated_rows(
+    name: str, shops: list[PreparedStore], tmp_path: Path
+) -> None:
     assert growth_of(name, shops, tmp_path).keys() <= {"steps"}
 
 
 @pytest.fixture(scope="module")
-def warehouses(shops: list[Shop], tmp_path_factory: pytest.TempPathFactory) -> list[Shop]:
+def warehouses(
+    shops: list[PreparedStore], tmp_path_factory: pytest.TempPathFactory
+) -> list[PreparedStore]:
     """Return two copies of the small shop, with its first items in 10 and in 100 more bins."""
     copies = []
     for bins in (10, 100):
@@ -352,17 +356,19 @@ def warehouses(shops: list[Shop], tmp_path_factory: pytest.TempPathFactory) -> l
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [*PROBING, *SKIPPING])
 def test_reads_of_one_location_do_not_grow_with_the_others(
-    name: str, warehouses: list[Shop], tmp_path: Path
+    name: str, warehouses: list[PreparedStore], tmp_path: Path
 ) -> None:
     assert not growth_of(name, warehouses, tmp_path).keys() & {"rows", "bytes", "steps"}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [*SKIPPING, *FILTERING, "levels below"])
-def test_page_scan_rows_bounds_a_page(name: str, shops: list[Shop], tmp_path: Path) -> None:
+def test_page_scan_rows_bounds_a_page(
+    name: str, shops: list[PreparedStore], tmp_path: Path
+) -> None:
     assert not growth_of(name, shops, tmp_path, evolve(LIMITS, page_scan_rows=20))
 
 
 @pytest.mark.slow
-def test_each_counter_detects_a_scan(shops: list[Shop], tmp_path: Path) -> None:
+def test_each_counter_detects_a_scan(shops: list[PreparedStore], tmp_path: Path) -> None:
     assert growth_of("digest", shops, tmp_path).keys() == SLACK.keys()

@@ -9,17 +9,18 @@ from typing import Any, Self, TypeVar
 
 import pytest
 from inventory_kit import Log
+from support.inventory.archiving import archive_call
+from support.inventory.tampering import tamper
 
 from distinv import calls
 from distinv.api import query_builders as queries
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
-from distinv.api.values import receipt_of
 from distinv.config import Limits
 from distinv.errors import DistinvError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import Archive, Kind
-from distinv.inventory.protocol.history import decode_effects, fingerprint
+from distinv.inventory.protocol.commands import Kind
+from distinv.inventory.protocol.history import decode_effects
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.wire.batch import ClusterSettings, SessionCommand
 from distinv.wire.shared_limits import encode_limits
@@ -68,7 +69,7 @@ class TillLog(Log):
         """Archive all commands so far. This needs `keys_kept_us=0`, or a long wait."""
         record = self.machine.last_record(self.machine.seq)
         assert record is not None
-        self.run(Call((Archive(record.seq, fingerprint(record), 0),), None, receipt_of))
+        self.run(archive_call(self.machine, record.seq))
 
     def read(self, query: PreparedQuery[T]) -> T:
         return query.value(self.machine.query(query.encode()))
@@ -93,9 +94,7 @@ class TillLog(Log):
         self.machine = StateMachine(self.machine.path, Limits(**limits))
 
     def tamper(self, *statements: str) -> None:
-        with closing(sqlite3.connect(self.machine.path)) as database, database:
-            for statement in statements:
-                assert database.execute(statement).rowcount
+        tamper(self.machine.path, *statements)
 
     def can_reset_wal(self) -> bool:
         """Return False if an open transaction keeps SQLite from resetting the write-ahead log."""

@@ -155,7 +155,7 @@ import sys
 from distinv.errors import ConfigError
 from distinv.sync import InventoryClient
 
-class Shop:
+class BooksInFinalizer:
     def __init__(self):
         self.inventory = InventoryClient("shop", servers=[sys.argv[1]])
         self.inventory.receive({"A": 1})
@@ -167,7 +167,7 @@ class Shop:
             print("too late")
         self.inventory.close()
 
-shop = Shop()
+shop = BooksInFinalizer()
 """
 
 

@@ -68,7 +68,7 @@ FOREIGN_FILES = (
 )
 
 
-class Shop:
+class VictimCluster:
     """Three servers with equal names. Server 0 is the victim, and keeps the key with its data."""
 
     def __init__(self, root):
@@ -87,7 +87,7 @@ class Shop:
         return self._cluster.client(key=KEY)
 
 
-class Stage(Shop):
+class Stage(VictimCluster):
     """The shop in which a recovery is recorded."""
 
     def __init__(self, root):
@@ -300,7 +300,7 @@ async def check_restart_with_others(shop, stage):
 
 async def check_interruption(stage, number):
     operation, tree = stage.interruptions[number]
-    shop = Shop(stage.root.with_name(f"restart-{number}"))
+    shop = VictimCluster(stage.root.with_name(f"restart-{number}"))
     try:
         assert {name: tree.get(f"node-0/{name}") for name in stage.foreign} == stage.foreign
         write_tree(shop.root, tree)
@@ -351,7 +351,7 @@ async def test_removal_survives_an_interruption_at_every_file_operation(tmp_path
     for step in ("server-addresses.new", "never-vote.new"):
         first_state_with_new(step, stage.interruptions)
     for number, (_, tree) in enumerate(stage.interruptions):
-        shop = Shop(tmp_path / f"restart-{number}")
+        shop = VictimCluster(tmp_path / f"restart-{number}")
         write_tree(shop.root, tree)
         await check_restart_after_removal(shop, stage, is_removed=number == confirmed)
         shutil.rmtree(shop.root)

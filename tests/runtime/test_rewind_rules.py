@@ -9,12 +9,11 @@ import pytest
 from attrs import evolve
 from msgspec.structs import replace
 from stopped_server_kit import Log, opened, rows_of, time_of
+from support.inventory.archiving import archive_call
 
 from distinv import ConfigError, calls
 from distinv.inventory.database.contents import EMPTY_STATE, write_state
 from distinv.inventory.database.schema import open_second
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.state.horizon import Horizon, Salvage
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.numbering import SkippedRange
@@ -87,8 +86,7 @@ def test_expiry_is_kept_only_if_it_precedes_the_time(tmp_path, later_us, expirie
 def test_archived_keys_stay_expired_after_a_rewind(tmp_path, until):
     receipts = [calls.receive({"MUG": 1}, idempotency_key=key) for key in "abc"]
     log = Log(calls.put_item("MUG"), *receipts, keys_kept_us=3_000_000, index_step_rows=1)
-    archive = Archive(2, fingerprint(log.machine.last_record(2)), 0, step_lines=100)
-    log.send(calls.Call((archive,), None, print))
+    log.send(archive_call(log.machine, 2, step_lines=100))
     for _ in range(3):
         log.append()
     store = log.store(tmp_path / "copy")

@@ -11,6 +11,7 @@ from random import Random
 import pytest
 from support.configs import NEVER_FLUSHES
 from support.file_cluster import FileCluster, running
+from support.inventory.tampering import tamper
 from support.polling import eventually
 
 from benchmarks.damaged_files import damage
@@ -50,12 +51,6 @@ def path(shop, tmp_path):
 @pytest.fixture
 def new(tmp_path):
     return tmp_path / "new"
-
-
-def tamper(path, *statements):
-    with closing(sqlite3.connect(path)) as database, database:
-        for statement in statements:
-            assert database.execute(statement).rowcount
 
 
 def opened(path, now_us=NOW_US):

@@ -14,7 +14,7 @@ from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.virtual_hosts import Server
 
 
-class Shop(VirtualCluster):
+class RepairCluster(VirtualCluster):
     """A cluster with five mugs. The commands with seqs 3 to 8 leave that level unchanged."""
 
     def __init__(self, count=3, *, voters=3, late=0, keep=1_000, old=0, old_protocol=3):
@@ -53,14 +53,10 @@ class Shop(VirtualCluster):
         )
         return getattr(result, "code", None)
 
-    @property
-    def followers(self):
-        return [each for each in self.servers if each.alive and not each.serves]
-
     def until_repaired(self, *servers):
         self.until(lambda: all(repairs(each) and not withdrawn(each) for each in servers))
         self.run(3 * SECOND)
-        running = [each for each in self.servers if each.alive]
+        running = self.running
         assert store_problems([*map(status, running)]) == ()
         assert len({each.machine.state_digest() for each in running}) == 1
         assert [each for each in running if each.machine.problems()] == []

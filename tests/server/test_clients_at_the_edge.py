@@ -98,7 +98,7 @@ class EdgeTill(Till):
         pass
 
 
-class Shop(VirtualCluster):
+class EdgeCluster(VirtualCluster):
     till: EdgeTill
 
     def __init__(self, seed: int = 1) -> None:
@@ -110,7 +110,7 @@ class Shop(VirtualCluster):
 
     @property
     def follower(self) -> CheckedServer:
-        return next(server for server in self.servers if server.alive and not server.serves)
+        return self.followers[0]
 
     def directly(self, named: list[CheckedServer], transport: str | None = None) -> EdgeTill:
         return EdgeTill(self, [each.address for each in named], lambda at: at, transport)
@@ -122,9 +122,7 @@ class Shop(VirtualCluster):
 
     def balanced(self, transport: str | None) -> EdgeTill:
         random = Random(self.random.random())
-        return self.through(
-            lambda: random.choice([each for each in self.servers if each.alive]), transport
-        )
+        return self.through(lambda: random.choice(self.running), transport)
 
     def timed(self, call: calls.Call[object]) -> int:
         began = self.now
@@ -159,7 +157,7 @@ class Shop(VirtualCluster):
 
 
 def test_client_opens_no_connection_while_udp_works() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.directly([shop.follower])
     till.has_udp = True
     shop.open_shop()
@@ -171,7 +169,7 @@ def test_client_opens_no_connection_while_udp_works() -> None:
 
 @either_transport
 def test_one_named_server_is_enough_to_outlive_it_behind_a_firewall(transport: str | None) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     first = shop.leader
     shop.directly([first], transport)
     assert shop.open_shop() < 200 * MS
@@ -182,7 +180,7 @@ def test_one_named_server_is_enough_to_outlive_it_behind_a_firewall(transport: s
 
 @pytest.mark.parametrize("outage_us", [0, 2 * SECOND])
 def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.directly(shop.servers)
     till.has_udp = True
     shop.open_shop()
@@ -202,7 +200,7 @@ def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> 
 @pytest.mark.slow
 def test_far_client_replaces_connections_that_hang() -> None:
     """The round trip exceeds `client_silence_us`, so moving a link takes longer than that."""
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.directly(shop.servers)
     near, one_way_us = {server.address for server in shop.servers}, 160 * MS
     open_at: dict[Address, int] = {}
@@ -224,7 +222,7 @@ def test_far_client_replaces_connections_that_hang() -> None:
 
 
 def test_server_reports_a_wrong_key_once_for_all_connections_of_a_host() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     engine, logged = shop.leader.engine, []
     engine.endpoint.is_reliable = lambda address: address[0] == "10.0.1.1"
     announcer = engine.peers.announcer
@@ -236,7 +234,7 @@ def test_server_reports_a_wrong_key_once_for_all_connections_of_a_host() -> None
 
 
 def test_leader_crash_does_not_move_the_client_to_tcp() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     shop.directly(shop.servers).has_udp = True
     shop.open_shop()
     crashed = shop.leader
@@ -251,7 +249,7 @@ def test_leader_crash_does_not_move_the_client_to_tcp() -> None:
     ("transport", "tried"), [(None, " over UDP and TCP."), ("tcp", " over TCP.")]
 )
 def test_error_says_what_was_tried(transport: str | None, tried: str) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = EdgeTill(shop, [FRONT], lambda at: None, transport)
     error = shop.ends(till.submit(calls.put_item("mug"), seconds=5)).error
     assert isinstance(error, NoServer)
@@ -260,7 +258,7 @@ def test_error_says_what_was_tried(transport: str | None, tried: str) -> None:
 
 
 def test_chosen_udp_is_never_overridden() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.directly(shop.servers, "udp")
     assert isinstance(shop.ends(till.submit(calls.put_item("mug"), seconds=1)).error, NoServer)
     assert till.dials == 0
@@ -273,7 +271,7 @@ def test_chosen_udp_is_never_overridden() -> None:
 @either_transport
 @pytest.mark.parametrize("seed", range(3))
 def test_client_finds_each_leader_behind_a_balancer(transport: str | None, seed: int) -> None:
-    shop = Shop(seed)
+    shop = EdgeCluster(seed)
     till = shop.balanced(transport)
     assert shop.open_shop() < 250 * MS
     assert till.session.current_server == shop.leader.id
@@ -291,7 +289,7 @@ def test_client_finds_each_leader_behind_a_balancer(transport: str | None, seed:
 @pytest.mark.slow
 @either_transport
 def test_client_bypasses_a_connection_that_hangs(transport: str | None) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.balanced(transport)
     shop.open_shop()
     shop.blocked |= {(each.address, each.server) for each in till.sockets.values() if each.server}
@@ -301,7 +299,7 @@ def test_client_bypasses_a_connection_that_hangs(transport: str | None) -> None:
 @pytest.mark.slow
 @either_transport
 def test_client_follows_a_balancer_that_drops_its_connections(transport: str | None) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.balanced(transport)
     shop.open_shop()
     for _ in range(8):
@@ -311,7 +309,7 @@ def test_client_follows_a_balancer_that_drops_its_connections(transport: str | N
 
 
 def test_spare_connections_are_closed() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     till = shop.balanced(None)
     shop.status()
     shop.run(TIMING.client_read_us + SECOND)
@@ -325,7 +323,7 @@ def test_spare_connections_are_closed() -> None:
 
 @either_transport
 def test_follower_forwards_through_a_tunnel_without_repeated_stalls(transport: str | None) -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     end = shop.follower
     till = shop.through(lambda: end, transport)
     assert shop.open_shop() < 400 * MS
@@ -338,7 +336,7 @@ def test_follower_forwards_through_a_tunnel_without_repeated_stalls(transport: s
 
 
 def test_status_through_a_tunnel_tells_unchecked_from_down() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     end = shop.follower
     shop.through(lambda: end, "tcp")
     status = shop.status()
@@ -354,7 +352,7 @@ def test_status_through_a_tunnel_tells_unchecked_from_down() -> None:
 
 
 def test_request_for_the_leader_explains_the_tunnel() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     end = shop.follower
     session = shop.through(lambda: end, "tcp").session
     error = shop.ends(session.admin_request("transfer", 0, shop.now, shop.now + SECOND)).error
@@ -365,7 +363,7 @@ def test_request_for_the_leader_explains_the_tunnel() -> None:
 @pytest.mark.slow
 def test_tunnel_at_the_leaders_own_address_leads_to_a_follower() -> None:
     """A handshake meant for the leader would reset the link with the follower."""
-    shop = Shop()
+    shop = EdgeCluster()
     end, front = shop.follower, shop.leader.address
     till = EdgeTill(shop, [front], lambda at: end.address if at == front else None, "tcp")
     shop.open_shop()
@@ -376,7 +374,7 @@ def test_tunnel_at_the_leaders_own_address_leads_to_a_follower() -> None:
 
 
 def test_stranger_at_an_advertised_loopback_address_is_ignored_through_a_tunnel() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     end = shop.follower
     till = shop.through(lambda: end, None)
     shop.open_shop()
@@ -390,7 +388,7 @@ def test_stranger_at_an_advertised_loopback_address_is_ignored_through_a_tunnel(
 
 
 def test_poll_is_resent_to_a_server_that_has_restarted() -> None:
-    shop = Shop()
+    shop = EdgeCluster()
     shop.directly(shop.servers, "udp").has_udp = True
     shop.status()
     shop.run(100 * MS)

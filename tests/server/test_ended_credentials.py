@@ -82,7 +82,7 @@ class Caller(EndpointHost):
         return self.responses
 
 
-class Shop:
+class CredentialHarness:
     """A cluster, and a credential with all rights that has a session and one applied command."""
 
     def __init__(self, role: str, ending: str) -> None:
@@ -143,14 +143,14 @@ class Case:
     """A message, and its outcome once the credential has expired or has been revoked."""
 
     name: str
-    build: Callable[[Shop], Message]
+    build: Callable[[CredentialHarness], Message]
     expired: str = DENIED
     revoked: str = DENIED
     is_same_while_valid: bool = False
     is_logged_if_expired: bool = False
 
 
-def always(name: str, build: Callable[[Shop], Message], response: str) -> Case:
+def always(name: str, build: Callable[[CredentialHarness], Message], response: str) -> Case:
     return Case(name, build, response, response, is_same_while_valid=True)
 
 
@@ -237,7 +237,7 @@ def test_every_client_message_has_a_case() -> None:
 
 @each_case
 def test_case_depends_on_the_credential_as_declared(kind: type, case: Case) -> None:
-    shop = Shop("leader", "expired")
+    shop = CredentialHarness("leader", "expired")
     message = case.build(shop)
     assert type(message) is kind
     assert (outcome(shop.till.send(message)) == case.revoked) == case.is_same_while_valid
@@ -250,7 +250,7 @@ def test_case_depends_on_the_credential_as_declared(kind: type, case: Case) -> N
 def test_request_with_an_ended_credential(
     kind: type, case: Case, role: str, ending: str, connection: str
 ) -> None:
-    shop = Shop(role, ending)
+    shop = CredentialHarness(role, ending)
     shop.end_credential()
     till = shop.till
     if connection == "new":
@@ -264,7 +264,7 @@ def test_request_with_an_ended_credential(
 @each_role
 @each_ending
 def test_download_under_way_stops_when_the_credential_ends(role: str, ending: str) -> None:
-    shop = Shop(role, ending)
+    shop = CredentialHarness(role, ending)
     shop.till.send(SnapshotPull(b"", 0, 0))  # The first request only starts the copy.
     (first,) = shop.till.send(SnapshotPull(b"", 0, 0))
     assert isinstance(first, SnapshotPart)
@@ -284,7 +284,7 @@ def test_download_under_way_stops_when_the_credential_ends(role: str, ending: st
 def test_waiting_query_is_denied_when_the_credential_ends(
     query: Query, role: str, ending: str
 ) -> None:
-    shop = Shop(role, ending)
+    shop = CredentialHarness(role, ending)
     shop.cluster.advance(EXPIRES_US - 200 * MS)  # A watch is held for only a second.
     responses = shop.till.send(query)
     assert responses == []
@@ -300,7 +300,7 @@ def test_waiting_query_is_denied_when_the_credential_ends(
 def test_slow_query_is_denied_if_the_credential_ends_while_it_runs(
     ending: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shop = Shop("leader", ending)
+    shop = CredentialHarness("leader", ending)
     jobs: list[BackgroundJob] = []
     monkeypatch.setattr(shop.server, "_run_job", jobs.append)
     responses = shop.till.send(Query(1, False, 0, query_builders.digest().encode()))
@@ -313,7 +313,7 @@ def test_slow_query_is_denied_if_the_credential_ends_while_it_runs(
 
 
 def test_server_that_restarts_alone_denies_a_backup_if_the_credential_expired_meanwhile() -> None:
-    shop = Shop("follower", "expired")
+    shop = CredentialHarness("follower", "expired")
     for server in shop.cluster.servers:
         server.crash(keep_store=True)
     shop.cluster.run(3_600 * SECOND)
@@ -323,7 +323,7 @@ def test_server_that_restarts_alone_denies_a_backup_if_the_credential_expired_me
 
 
 def test_follower_whose_clock_is_ahead_still_allows_a_backup() -> None:
-    shop = Shop("follower", "expired")
+    shop = CredentialHarness("follower", "expired")
     shop.server.crash(keep_store=True)
     shop.server.skew_us = 3_600 * SECOND
     shop.server.start()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 from repair_kit import (
-    Shop,
+    RepairCluster,
     damage_history,
     damage_level,
     diverge,
@@ -32,7 +32,7 @@ from distinv.wire.messages import SnapshotPull
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal(who):
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.leader if who == "leader" else shop.followers[0]
     diverge(shop, victim)
     journal = victim.storage.read(1, 9, 1 << 20)
@@ -42,7 +42,7 @@ def test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal(who):
 
 
 def test_outvoted_server_is_found_while_the_log_is_never_idle():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     diverge(shop, victim)
     for _ in range(40):
@@ -54,7 +54,7 @@ def test_outvoted_server_is_found_while_the_log_is_never_idle():
 
 @pytest.mark.slow
 def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
-    shop = Shop(5, voters=5, keep=2)
+    shop = RepairCluster(5, voters=5, keep=2)
     victim, _, *behind = shop.followers
     for server in behind:
         server.crash(keep_store=True)
@@ -70,7 +70,7 @@ def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
 
 
 def test_stopped_learner_does_not_keep_a_dispute_open():
-    shop = Shop(4)
+    shop = RepairCluster(4)
     shop.servers[3].crash()
     victim = shop.followers[0]
     diverge(shop, victim)
@@ -80,7 +80,7 @@ def test_stopped_learner_does_not_keep_a_dispute_open():
 @pytest.mark.slow
 def test_store_is_repaired_in_a_busy_shop_whose_log_has_no_time(monkeypatch):
     monkeypatch.setattr("distinv.core.clocks.Clocks.trusted", lambda self, sets: False)
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     assert victim.machine.time_us == 0
     diverge(shop, victim)
@@ -91,7 +91,7 @@ def test_store_is_repaired_in_a_busy_shop_whose_log_has_no_time(monkeypatch):
 
 
 def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
-    shop = Shop()
+    shop = RepairCluster()
     machines = [each.machine for each in shop.servers]
     diverge(shop, *shop.followers)
     shop.run(5 * SECOND)
@@ -101,7 +101,7 @@ def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
 
 
 def test_tie_is_decided_when_the_third_server_returns():
-    shop = Shop()
+    shop = RepairCluster()
     victim, absent = shop.followers
     absent.crash(keep_store=True)
     diverge(shop, victim)
@@ -112,7 +112,7 @@ def test_tie_is_decided_when_the_third_server_returns():
 
 
 def test_damaged_side_of_a_tie_is_kept_until_the_tie_is_decided():
-    shop = Shop()
+    shop = RepairCluster()
     victim, absent = shop.leader, shop.followers[0]
     absent.crash(keep_store=True)
     diverge(shop, victim)
@@ -128,7 +128,7 @@ def test_damaged_side_of_a_tie_is_kept_until_the_tie_is_decided():
 
 
 def test_tie_is_not_decided_by_a_copy_of_one_side():
-    shop = Shop(3, voters=1, late=1, keep=2)
+    shop = RepairCluster(3, voters=1, late=1, keep=2)
     diverge(shop, shop.leader)
     shop.run(4 * SECOND)
     shop.servers[2].start()
@@ -142,7 +142,7 @@ def test_tie_is_not_decided_by_a_copy_of_one_side():
 
 @pytest.mark.parametrize("call", ["sale", "read", "local read"])
 def test_call_that_meets_damage_on_the_leader_is_answered_correctly(call):
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.leader
     damage_level(victim)
     if call == "sale":
@@ -152,7 +152,7 @@ def test_call_that_meets_damage_on_the_leader_is_answered_correctly(call):
 
 
 def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.leader
     victim.engine.repair._fetch_at = shop.now + 20 * SECOND
     damage_level(victim)
@@ -166,7 +166,7 @@ def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
 
 @pytest.mark.parametrize("for_job", [True, False])
 def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
-    shop = Shop()
+    shop = RepairCluster()
     server = shop.followers[0]
     tamper(server, "DELETE FROM levels")
     session = append(server.machine, OpenCommand(1, "till"))[0].session
@@ -180,7 +180,7 @@ def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
 
 
 def test_damaged_store_that_fails_in_a_read_is_given_up_at_once():
-    shop = Shop()
+    shop = RepairCluster()
     server = shop.followers[0]
     machine = server.machine
     tamper(server, "DELETE FROM levels")
@@ -195,7 +195,7 @@ def test_damaged_store_that_fails_in_a_read_is_given_up_at_once():
 
 
 def test_scrub_repeats_and_finds_damage_that_nobody_reads():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     victim.crash(keep_store=True)
     victim.config = evolve(shop.config, timing=evolve(shop.timing, scrub_pause_us=5 * SECOND))
@@ -206,7 +206,7 @@ def test_scrub_repeats_and_finds_damage_that_nobody_reads():
 
 
 def test_two_damaged_servers_are_repaired_from_the_third():
-    shop = Shop()
+    shop = RepairCluster()
     victims = shop.leader, shop.followers[0]
     for victim in victims:
         damage_level(victim)
@@ -215,7 +215,7 @@ def test_two_damaged_servers_are_repaired_from_the_third():
 
 
 def test_snapshot_behind_the_store_is_followed_by_the_journal():
-    shop = Shop()
+    shop = RepairCluster()
     victim, absent = shop.followers
     absent.crash()
     for count in (1, 2):  # The second repair gets the snapshot that was made for the first.
@@ -229,7 +229,7 @@ def test_snapshot_behind_the_store_is_followed_by_the_journal():
 
 
 def test_cluster_keeps_selling_if_every_server_has_damaged_history():
-    shop = Shop()
+    shop = RepairCluster()
     machines = [each.machine for each in shop.servers]
     for seq, server in enumerate(shop.servers, 3):
         damage_history(server, seq)
@@ -242,7 +242,7 @@ def test_cluster_keeps_selling_if_every_server_has_damaged_history():
 
 @pytest.mark.parametrize("call", ["retry", "reversal"])
 def test_command_that_needs_history_which_no_server_has_stays_out_of_the_log(call):
-    shop = Shop()
+    shop = RepairCluster()
     order = calls.ship({"mug": 1}, idempotency_key="order")
     shop.do(order)
     shop.do(calls.ship({"mug": 1}))
@@ -259,7 +259,7 @@ def test_command_that_needs_history_which_no_server_has_stays_out_of_the_log(cal
 
 @pytest.mark.slow
 def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     victim, new = shop.leader, shop.servers[3]
     damage_history(victim)
     new.start()
@@ -270,7 +270,7 @@ def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server
 
 @pytest.mark.slow
 def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     *senders, new = shop.servers
     new.start()
     fail_checks(new, 3)
@@ -283,7 +283,7 @@ def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
 
 
 def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
     new.start()
     fail_checks(new, 1)
@@ -293,7 +293,7 @@ def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
 
 
 def test_receiver_does_not_wait_for_a_checking_leader_after_its_second_source_restarts():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
     new.start()
     fail_checks(new, 1)
@@ -310,7 +310,7 @@ def test_receiver_does_not_wait_for_a_checking_leader_after_its_second_source_re
 
 @pytest.mark.slow
 def test_old_rejection_does_not_make_an_idle_sender_check_every_snapshot():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
     new.start()
     fail_checks(new, 1)
@@ -324,7 +324,7 @@ def test_old_rejection_does_not_make_an_idle_sender_check_every_snapshot():
 
 
 def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     for server in shop.servers:
         server.engine.maintenance.sender._next_snapshot_at = shop.now + 8 * SECOND
@@ -336,7 +336,7 @@ def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
 
 
 def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
-    shop = Shop(4, late=1, keep=2, old=3, old_protocol=4)
+    shop = RepairCluster(4, late=1, keep=2, old=3, old_protocol=4)
     *senders, new = shop.servers
     new.start()
     fail_checks(new, 1)
@@ -345,7 +345,7 @@ def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
 
 
 def test_sender_survives_a_read_error_in_its_snapshot():
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     new, sender = shop.servers[3], shop.leader.engine.maintenance.sender
     new.start()
     shop.until(lambda: sender._snapshot is not None)
@@ -355,7 +355,7 @@ def test_sender_survives_a_read_error_in_its_snapshot():
 
 
 def test_server_without_a_store_contributes_the_longest_log():
-    shop = Shop(keep=5)
+    shop = RepairCluster(keep=5)
     victim, (behind, absent) = shop.leader, shop.followers
     behind.crash(keep_store=True)
     shop.do(calls.ship({"mug": 2}))
@@ -369,7 +369,7 @@ def test_server_without_a_store_contributes_the_longest_log():
 
 
 def test_only_voter_is_repaired_from_its_learner():
-    shop = Shop(2, voters=1)
+    shop = RepairCluster(2, voters=1)
     damage_level(shop.leader)
     assert shop.do(calls.ship({"mug": 2})) is None
     shop.until_repaired(shop.servers[0])
@@ -377,7 +377,7 @@ def test_only_voter_is_repaired_from_its_learner():
 
 
 def test_damaged_learner_is_promoted_only_after_its_repair():
-    shop = Shop(3, voters=1, late=1)
+    shop = RepairCluster(3, voters=1, late=1)
     leader, victim, new = shop.servers
     victim.engine.repair._fetch_at = shop.now + 10 * SECOND
     damage_history(victim)
@@ -389,7 +389,7 @@ def test_damaged_learner_is_promoted_only_after_its_repair():
 
 
 def test_damaged_server_in_a_minority_does_not_fail_queries_for_the_cluster():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     shop.isolate(victim)
     damage_history(victim)
@@ -400,7 +400,7 @@ def test_damaged_server_in_a_minority_does_not_fail_queries_for_the_cluster():
 
 @pytest.mark.slow
 def test_consecutive_repairs_slow_down():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     for _ in range(20):
         victim.engine.repair.on_damage("a bad disk")
@@ -409,7 +409,7 @@ def test_consecutive_repairs_slow_down():
 
 
 def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
-    shop = Shop(keep=2, old=2)
+    shop = RepairCluster(keep=2, old=2)
     victim = shop.servers[2]
     victim.crash(keep_store=False)
     victim.start()
@@ -421,7 +421,7 @@ def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
 
 
 def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     damage_history(shop.leader)
     assert shop.ledger_error() == StoreDamaged.code
     assert shop.do(calls.reverse(4)) == StoreDamaged.code
@@ -431,7 +431,7 @@ def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
 
 @pytest.mark.parametrize("while_stopped", [False, True])
 def test_sole_server_postpones_only_the_expiry_that_needs_a_damaged_level(while_stopped):
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     server = shop.leader
     shop.do(calls.put_item("tea"))
     shop.do(calls.receive({"tea": 1}))
@@ -451,7 +451,7 @@ def test_sole_server_postpones_only_the_expiry_that_needs_a_damaged_level(while_
 
 
 def test_sole_server_logs_no_command_that_it_could_not_replay_after_a_crash():
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     order = calls.reserve({"mug": 1}, idempotency_key="order")
     shop.do(order)
     damage_level(shop.leader)
@@ -464,7 +464,7 @@ def test_sole_server_logs_no_command_that_it_could_not_replay_after_a_crash():
 
 
 def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
-    shop = Shop(2, voters=1, late=1)
+    shop = RepairCluster(2, voters=1, late=1)
     server, new = shop.servers
     damage_level(server)
     server.sync_us = SECOND // 5
@@ -478,7 +478,7 @@ def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
 
 
 def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
-    shop = Shop(2, voters=1)
+    shop = RepairCluster(2, voters=1)
     server, learner = shop.servers
     learner.crash(keep_store=True)
     server.crash(keep_store=True)
@@ -494,7 +494,7 @@ def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
 
 
 def test_sole_server_stops_instead_of_rejecting_an_acknowledged_sale_on_replay(tmp_path):
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     server = shop.leader
     copy = server.machine.snapshot_writer(tmp_path)()
     assert shop.do(calls.ship({"mug": 2})) is None

@@ -7,7 +7,15 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from repair_kit import Shop, damage_history, diverge, fail_checks, repairs, scrub_now, withdrawn
+from repair_kit import (
+    RepairCluster,
+    damage_history,
+    diverge,
+    fail_checks,
+    repairs,
+    scrub_now,
+    withdrawn,
+)
 from virtual_cluster import status
 
 from distinv.api import calls
@@ -45,7 +53,7 @@ def sell_two_mugs(shop, server):
 
 
 def test_server_with_a_lost_store_is_withdrawn_and_applies_nothing():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     fail_checks(victim, 1_000)  # The repair cannot finish.
     diverge(shop, victim)
@@ -60,7 +68,7 @@ def test_server_with_a_lost_store_is_withdrawn_and_applies_nothing():
 
 
 def test_damaged_store_stays_in_place_while_no_snapshot_passes_its_check():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     machine = victim.machine
     fail_checks(victim, 1)
@@ -74,7 +82,7 @@ def test_damaged_store_stays_in_place_while_no_snapshot_passes_its_check():
 
 
 def test_repaired_server_stays_withdrawn_until_it_has_applied_its_journal_again():
-    shop = Shop()
+    shop = RepairCluster()
     victim, absent = shop.followers
     absent.crash()
     promise = victim.engine.node.promised
@@ -96,7 +104,7 @@ def test_repaired_server_stays_withdrawn_until_it_has_applied_its_journal_again(
 
 
 def test_reopened_store_serves_only_after_it_has_applied_the_journal_again():
-    shop = Shop()
+    shop = RepairCluster()
     victim = shop.followers[0]
     earlier = victim.machine.snapshot_writer(Path())()
     sell_two_mugs(shop, victim)
@@ -116,7 +124,7 @@ def test_reopened_store_serves_only_after_it_has_applied_the_journal_again():
 
 
 def test_server_that_knows_of_its_damage_gives_no_snapshot():
-    shop = Shop(2, voters=1, late=1, keep=2)
+    shop = RepairCluster(2, voters=1, late=1, keep=2)
     sender, new = shop.servers
     find_damage(sender)
     shop.until(lambda: status(sender).store_problem)
@@ -129,7 +137,7 @@ def test_server_that_knows_of_its_damage_gives_no_snapshot():
 
 
 def test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender():
-    shop = Shop()
+    shop = RepairCluster()
     victim, absent = shop.followers
     absent.crash()
     fail_checks(victim, 1)
@@ -143,7 +151,7 @@ def test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender():
 
 @pytest.mark.parametrize("bound", [None, "limit", "disk"])
 def test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound(bound):
-    shop = Shop(keep=2)
+    shop = RepairCluster(keep=2)
     laggard, context = shop.followers[0], shop.leader.engine.context
     if bound == "limit":
         context.limits = evolve(context.limits, log_hold_bytes=1_000)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from repair_kit import Shop, scrub_now
+from repair_kit import RepairCluster, scrub_now
 
 
 def test_scrub_takes_short_steps_until_its_pass_is_complete(monkeypatch):
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     server = shop.leader
     steps = [False, False, True, False]
     monkeypatch.setattr(type(server.machine), "scrub", lambda machine: steps.pop(0))
@@ -18,7 +18,7 @@ def test_scrub_takes_short_steps_until_its_pass_is_complete(monkeypatch):
 
 
 def test_pause_between_repairs_doubles_and_starts_over_after_a_quiet_time():
-    shop = Shop(1, voters=1)
+    shop = RepairCluster(1, voters=1)
     repair = shop.leader.engine.repair
 
     def pause_after_repair(now):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from repair_kit import Shop, damage_history, repairs, scrub_now
+from repair_kit import RepairCluster, damage_history, repairs, scrub_now
 
 from distinv.api import calls
 from distinv.config import SECOND
@@ -38,7 +38,7 @@ def base_of(server):
 
 
 def shop_with_a_slow_joiner(check_s):
-    shop = Shop(4, late=1, keep=2)
+    shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
     slow_down_checks(new, check_s * SECOND)
     new.start()
@@ -88,7 +88,7 @@ def test_held_log_is_bounded(bound):
 @pytest.mark.slow
 def test_damaged_server_holds_its_own_log_until_a_slow_snapshot_is_ready():
     """Compacting would outdate the request, and the server would start over with another peer."""
-    shop = Shop(keep=2)
+    shop = RepairCluster(keep=2)
     damaged = shop.followers[0]
     for server in shop.servers:
         server.engine.maintenance.sender._next_snapshot_at = shop.now + 25 * SECOND

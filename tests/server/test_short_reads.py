@@ -24,7 +24,7 @@ from distinv.wire.seal import KeySeal
 LEVEL = query_builders.level("mug")
 
 
-class Shop(VirtualCluster):
+class RecordingCluster(VirtualCluster):
     """A cluster with five mugs, which lists the client's traffic and can hold some of it back."""
 
     def __init__(self, **options):
@@ -68,7 +68,7 @@ class Shop(VirtualCluster):
 
 @pytest.mark.parametrize("linearizable", [True, False])
 def test_short_read_is_one_datagram_each_way(linearizable):
-    shop = Shop()
+    shop = RecordingCluster()
     call = shop.read(linearizable=linearizable)
     assert not shop.till.session.is_idle
     assert shop.mugs(call) == 5
@@ -79,14 +79,14 @@ def test_short_read_is_one_datagram_each_way(linearizable):
 
 @pytest.mark.parametrize("lost", [0, 1], ids=["query", "answer"])
 def test_lost_short_read_is_repeated_on_the_link(lost):
-    shop = Shop()
+    shop = RecordingCluster()
     shop.to_hold = {lost}
     assert shop.mugs(shop.read(timeout_us=2 * shop.timing.link_nak_us)) == 5
     assert shop.messages[-2:] == ["Query", "Answer"]
 
 
 def test_late_answer_does_not_complete_a_later_read():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.to_hold = {1}
     assert shop.mugs(shop.read()) == 5
     shop.ends(shop.till.submit(calls.ship({"mug": 1})))
@@ -98,7 +98,7 @@ def test_late_answer_does_not_complete_a_later_read():
 
 @pytest.mark.parametrize("timeout_us", [1, MS, 30 * MS])
 def test_short_read_ends_at_its_deadline(timeout_us):
-    shop = Shop()
+    shop = RecordingCluster()
     shop.to_hold = range(1_000)
     shop.read()  # An earlier read with a later deadline must not hide this one's.
     deadline = shop.now + timeout_us
@@ -107,7 +107,7 @@ def test_short_read_ends_at_its_deadline(timeout_us):
 
 
 def test_new_server_gets_short_reads_only_after_the_history_check():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.leader.crash()
     first = shop.read()
     shop.until(lambda: "HistoryQuery" in shop.messages)
@@ -121,7 +121,7 @@ def test_new_server_gets_short_reads_only_after_the_history_check():
 
 
 def test_settled_server_that_has_not_been_checked_gets_no_short_read():
-    shop = Shop()
+    shop = RecordingCluster()
     history = shop.till.session.traffic.history
     history.succeed(history)
     assert shop.mugs(shop.read()) == 5
@@ -129,7 +129,7 @@ def test_settled_server_that_has_not_been_checked_gets_no_short_read():
 
 
 def test_every_short_answer_and_the_first_ordered_one_carry_a_mark():
-    shop = Shop()
+    shop = RecordingCluster()
     answers = [ShortAnswer(1, b""), Answer(2, b""), ShortAnswer(3, b""), Answer(4, b"")]
     histories = shop.leader.engine.peers.announcer.histories
     marked = histories.marked([(shop.till.id, each) for each in answers])
@@ -137,14 +137,14 @@ def test_every_short_answer_and_the_first_ordered_one_carry_a_mark():
 
 
 def test_server_of_protocol_5_gets_an_ordinary_query():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.till.endpoint.protocol_of = lambda peer: 5
     assert shop.mugs(shop.read()) == 5
     assert shop.messages == ["Query", "Answer"]
 
 
 def test_long_query_and_long_answer_use_the_link():
-    shop = Shop()
+    shop = RecordingCluster()
     attributes = {"de": "x" * 200, "en": "y" * 200}
     shop.ends(shop.till.submit(calls.put_item("mug", attributes=attributes)))
     shop.ends(shop.read(query_builders.get_item("mug")))
@@ -159,13 +159,13 @@ def test_longest_short_answer_fits_in_the_smallest_datagram():
 
 
 def test_failed_short_read_reports_its_error():
-    shop = Shop()
+    shop = RecordingCluster()
     assert isinstance(shop.ends(shop.read(min_seq=99)).error, InvalidRequest)
     assert shop.messages == ["ShortQuery", "QueryFailed"]
 
 
 def test_new_read_shares_a_backoff_and_a_success_resets_it():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.read(timeout_us=MS)
     shop.leader.engine.client_handler.reads._limits = SimpleNamespace(pending_reads=0)
     shop.until(lambda: "QueryFailed" in shop.messages)
@@ -181,7 +181,7 @@ def test_new_read_shares_a_backoff_and_a_success_resets_it():
 
 @pytest.mark.parametrize("silent", [True, False])
 def test_short_read_follows_the_client_to_another_server(silent):
-    shop = Shop()
+    shop = RecordingCluster()
     call = shop.read()
     shop.till.session.router.leave(shop.now, silent=silent)
     assert [read.id for read in shop.till.session.pending_reads] == [call]
@@ -189,14 +189,14 @@ def test_short_read_follows_the_client_to_another_server(silent):
 
 
 def test_read_without_a_leader_is_registered_so_that_the_client_keeps_searching():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.till.session.router.leaderless = True
     shop.read()
     assert len(shop.till.session.pending_reads) == 1
 
 
 def test_burst_of_short_reads_passes_a_small_mtu():
-    shop = Shop()
+    shop = RecordingCluster()
     shop.intercept = lambda source, destination, data: len(data) <= SMALL_PAYLOAD_BYTES
     reads = [shop.read() for _ in range(14)]
     assert {shop.mugs(call) for call in reads} == {5}
@@ -204,7 +204,7 @@ def test_burst_of_short_reads_passes_a_small_mtu():
 
 
 def test_cancelled_short_read_is_forgotten():
-    shop = Shop()
+    shop = RecordingCluster()
     call = shop.read()
     shop.till.session.detach(call)
     assert shop.till.session.is_idle
@@ -213,14 +213,14 @@ def test_cancelled_short_read_is_forgotten():
 
 
 def test_closing_the_client_ends_a_short_read():
-    shop = Shop()
+    shop = RecordingCluster()
     call = shop.read()
     shop.till.session.traffic.end_all(shop.now)
     assert isinstance(shop.ends(call).error, Unavailable)
 
 
 def test_burst_overflows_to_the_link_and_then_reaches_the_limit():
-    shop = Shop(limits=Limits(pending_reads=OPEN_MAX + 3))
+    shop = RecordingCluster(limits=Limits(pending_reads=OPEN_MAX + 3))
     reads = [shop.read() for _ in range(OPEN_MAX + 3)]
     with pytest.raises(Overloaded):
         shop.read()
@@ -230,7 +230,7 @@ def test_burst_overflows_to_the_link_and_then_reaches_the_limit():
 
 @pytest.mark.parametrize(("chars", "answer"), [(1, "ShortAnswer"), (200, "Answer")])
 def test_client_stops_repeating_reads_on_a_slow_path(chars, answer):
-    shop = Shop()
+    shop = RecordingCluster()
     attributes = {"de": "x" * chars, "en": "y" * chars}
     shop.ends(shop.till.submit(calls.put_item("mug", attributes=attributes)))
     shop.faults = Faults(delay_us=(shop.timing.link_nak_us, shop.timing.link_nak_us + 1))
@@ -245,7 +245,7 @@ def test_no_cheap_query_can_become_a_background_job():
 
 
 def test_order_on_a_slow_disk_is_one_datagram_each_way():
-    shop = Shop()
+    shop = RecordingCluster()
     for server in shop.servers:
         server.sync_us = 2 * shop.timing.link_ack_us
     for _ in range(40):

@@ -151,6 +151,14 @@ class VirtualCluster(VirtualNetwork):
         (leader,) = (server for server in self.servers if server.serves)
         return leader
 
+    @property
+    def running(self) -> list[Server]:
+        return [server for server in self.servers if server.alive]
+
+    @property
+    def followers(self) -> list[Server]:
+        return [server for server in self.running if not server.serves]
+
     def settle(self) -> Server:
         """Wait until a leader serves, and return it."""
         self.until(lambda: any(server.serves for server in self.servers))

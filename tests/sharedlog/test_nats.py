@@ -18,6 +18,7 @@ import anyio
 import pytest
 import trustme
 from nats import connect
+from support.sharedlog.passwords import assert_no_secret
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import nats_connection, nats_reader
@@ -47,12 +48,6 @@ async def opened(url, name="", **access):
     async with aclosing(await open_nats(context)) as log:
         with anyio.fail_after(120):
             yield log
-
-
-def assert_no_secret(error):
-    while error is not None:
-        assert "hunter" not in repr(error)
-        error = error.__cause__ or error.__context__
 
 
 @pytest.mark.parametrize(

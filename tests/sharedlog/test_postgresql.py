@@ -12,6 +12,7 @@ from contextlib import aclosing, asynccontextmanager, suppress
 import anyio
 import pytest
 from support.polling import eventually
+from support.sharedlog.passwords import assert_no_secret
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import postgresql as postgresql_log
@@ -43,12 +44,6 @@ async def opened(url, **access):
     async with aclosing(await open_postgresql(LogContext(url, "shop", **access))) as log:
         with anyio.fail_after(120):
             yield log
-
-
-def assert_no_secret(error):
-    while error is not None:
-        assert "hunter" not in repr(error)
-        error = error.__cause__ or error.__context__
 
 
 @pytest.fixture

@@ -129,3 +129,9 @@ def read_back(path: Path) -> tuple[Contents, bool]:
         return contents_of(recovered), recovered.torn
     finally:
         storage.close()
+
+
+def overwrite(segment, offset, data):
+    with segment.open("r+b") as file:
+        file.seek(offset)
+        file.write(data)

@@ -8,7 +8,7 @@ import shutil
 from random import Random
 
 import pytest
-from storage_kit import KeepingFiles, QuickFiles, read_back, reopened, segment_names
+from storage_kit import KeepingFiles, QuickFiles, overwrite, read_back, reopened, segment_names
 from support.sweeps import sweep
 
 from distinv.entry import ORIGIN, Ballot
@@ -67,12 +67,6 @@ def write_history(path, random, steps=25):
 
 def segments(path):
     return sorted((path / "journal").glob("*.segment"))
-
-
-def overwrite(segment, offset, data):
-    with segment.open("r+b") as file:
-        file.seek(offset)
-        file.write(data)
 
 
 def flip(segment, bit):

@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from storage_kit import reopened, segment_names
+from storage_kit import overwrite, reopened, segment_names
 
 from distinv.entry import ORIGIN, Ballot, Entry, EntryKind, Position, VoterSet, make_entry
 from distinv.storage.api import BaseRecord, EntryRecord, IdentityRecord, TruncateRecord
@@ -70,12 +70,6 @@ def sector_of(journal: Journal, entry: Entry) -> tuple[Path, int]:
     """Return the file and the offset of the sector in which an entry ends."""
     path = next(path for path in segments(journal) if entry.hash in path.read_bytes())
     return path, path.read_bytes().index(entry.hash) // 512 * 512
-
-
-def overwrite(path: Path, offset: int, data: bytes) -> None:
-    with path.open("r+b") as file:
-        file.seek(offset)
-        file.write(data)
 
 
 def test_read_tail_is_unaffected_by_a_flipped_bit_in_any_sector(journal: Journal) -> None:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any, TypeVar
 
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import Call
-from distinv.config import Limits
+from distinv.config import SECOND, Limits
 from distinv.errors import DistinvError
-from distinv.model import Level, Receipt
+from distinv.model import Level, Receipt, datetime_of
 from distinv.store.inventory_store import InventoryStore
 
 T = TypeVar("T")
@@ -40,17 +41,34 @@ def intercept(store: InventoryStore, name: str, wrapper: Callable[..., Any]) -> 
     setattr(backend, name, method)
 
 
-class CheckedStore(InventoryStore):
+class ClockedStore(InventoryStore):
+    """A store whose clock, `now`, the test advances."""
+
+    def __init__(self, path: str = ":memory:", **options: Any) -> None:
+        self.now = Clock()
+        super().__init__(path, clock=self.now, **options)
+
+    def wait(self, seconds: float) -> datetime:
+        self.now.now_us += round(seconds * SECOND)
+        return datetime_of(self.now.now_us)
+
+    def moment(self, minutes: float = 60) -> datetime:
+        """Return a time that is later than all commands so far, and earlier than the next."""
+        between = self.wait(60 * minutes)
+        self.wait(60 * minutes)
+        return between
+
+    def stock(self, **options: Any) -> dict[tuple[str, str], Level]:
+        return {(level.sku, level.location): level for level in self.iter_levels(**options)}
+
+
+class CheckedStore(ClockedStore):
     """A store that checks all invariants after each command, and that rejections change nothing."""
 
     def __init__(self, path: str = ":memory:", limits: Limits | None = None) -> None:
-        self.now = Clock()
-        super().__init__(path, name="till", clock=self.now, limits=limits)
+        super().__init__(path, name="till", limits=limits)
         self._backend._wait_s = lambda: 0  # Make an idle watch return immediately.
         intercept(self, "send", self._checked)
-
-    def stock(self) -> dict[tuple[str, str], Level]:
-        return {(level.sku, level.location): level for level in self.iter_levels()}
 
     def catalogue(self) -> tuple[Any, ...]:
         return self.list_items(limit=1_000).items, self.list_locations()

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from distinv import OrderStatus, calls
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
+from distinv import OrderStatus
 from distinv.model import datetime_of
+from support.inventory.archiving import archive_up_to
 
 
 class Clock:
@@ -24,8 +23,7 @@ def archive(store, clock, seq=None):
     """Let a month pass, and archive the commands up to `seq`, or all of them."""
     clock.minutes += 30 * 24 * 60
     if record := store.machine.last_record(seq or store.seq):
-        operation = Archive(record.seq, fingerprint(record), 0)
-        store.execute([calls.Call((operation,), None, print)])
+        archive_up_to(store, record.seq)
 
 
 def mugs(store, location="main"):

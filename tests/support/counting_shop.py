@@ -11,7 +11,7 @@ def at(hour):
     return datetime(2026, 3, 1, hour, tzinfo=UTC)
 
 
-class Shop(InventoryStore):
+class CountingShop(InventoryStore):
     """Has received 30 of each item at 6:00. It is now 20:00."""
 
     def __init__(self, folder, limits=None):

@@ -18,7 +18,7 @@ import pytest
 from distinv import CountBelowCommitted, InsufficientStock, InventoryStore, calls
 from distinv.config import SECOND
 from distinv.model import datetime_of
-from tests.support.signed_stock import Event, Figure, Move, Order, Paperwork, SignedLevel
+from support.signed_stock import Event, Figure, Move, Order, Paperwork, SignedLevel
 
 
 class Key(NamedTuple):

@@ -27,7 +27,7 @@ from distinv.wire.events import Incoming
 class ShopServer(Server):
     """Implements `recorder.Server`, and reports whether each command had an effect."""
 
-    network: Shop
+    network: ShopNetwork
     not_appended, ready, failed = [], {}, []
 
     def start(self) -> None:
@@ -80,9 +80,9 @@ class ShopServer(Server):
 
 
 class Till(Client):
-    """The client, a point-of-sale till. It calls `Shop.on_till_turn` after each turn."""
+    """The client, a point-of-sale till. It calls `ShopNetwork.on_till_turn` after each turn."""
 
-    network: Shop
+    network: ShopNetwork
     hears_broadcasts = False
 
     def turn(self) -> None:
@@ -90,7 +90,7 @@ class Till(Client):
         self.network.on_till_turn()
 
 
-class Shop(VirtualNetwork):
+class ShopNetwork(VirtualNetwork):
     """The servers, with ids starting at 1, and the till. Implements `recorder.World`."""
 
     def __init__(self, count: int, record: Record, on_till_turn: Callable[[], None]) -> None:

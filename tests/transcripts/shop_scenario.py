@@ -12,7 +12,7 @@ import words
 from record import TIMEOUT_MS, Record, settle
 from recorder import Recorder
 from script import ScriptError, duration_ms, expect
-from shop import Shop, ShopServer
+from shop import ShopNetwork, ShopServer
 from words import letter, node_of
 
 from distinv.api import calls, query_builders
@@ -44,13 +44,13 @@ class ShopScenario:
     """Servers a, b, c, … with the bully election, and the client `till`."""
 
     def __init__(self) -> None:
-        self._shop: Shop | None = None
+        self._shop: ShopNetwork | None = None
         self._recorder: Recorder | None = None
         self.record = Record(lambda: self._shop.now if self._shop is not None else 0)
         self._calls: dict[int, str] = {}
 
     @property
-    def shop(self) -> Shop:
+    def shop(self) -> ShopNetwork:
         if self._shop is None:
             raise ScriptError("a transcript must begin with 'shop'")
         return self._shop
@@ -71,7 +71,7 @@ class ShopScenario:
     def do_shop(self, count: str) -> None:
         if self._shop is not None:
             raise ScriptError("the shop already exists")
-        self._shop = shop = Shop(int(count), self.record, self._on_till_turn)
+        self._shop = shop = ShopNetwork(int(count), self.record, self._on_till_turn)
         self._recorder = Recorder(shop, self.record, "bully", describe)
         self._recorder.hidden = set(_HIDDEN)
 

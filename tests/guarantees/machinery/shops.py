@@ -76,7 +76,7 @@ class _BackgroundCall:
         return self._outcome
 
 
-class Shop:
+class StockedShop:
     """An inventory that starts with 5 mugs and 1 plate."""
 
     till: Any
@@ -88,7 +88,7 @@ class Shop:
         self._stack = AsyncExitStack()
 
     @asynccontextmanager
-    async def opened(self) -> AsyncIterator[Shop]:
+    async def opened(self) -> AsyncIterator[StockedShop]:
         async with anyio.create_task_group() as self._tasks, self._stack:
             self._stack.push_async_callback(self._close)
             await self.start()
@@ -138,7 +138,7 @@ def _change_mugs(store: Path) -> None:
         assert database.execute(change).rowcount == 1
 
 
-class StoreShop(Shop):
+class StoreShop(StockedShop):
     """An `InventoryStore`, which all tills share."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
@@ -176,7 +176,7 @@ class StoreShop(Shop):
         _change_mugs(self._path)
 
 
-class ClusterShop(Shop):
+class ClusterShop(StockedShop):
     """A cluster whose servers run in the test's event loop."""
 
     def __init__(

@@ -5,20 +5,20 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from distinv import ImportReport, InventoryStore, calls
-from support.checked_store import Clock
+from distinv import ImportReport, calls
+from support.checked_store import ClockedStore
 
 PLAIN = "reference,sku,quantity"
 STATUS = f"{PLAIN},status"
 WEEKS_US = 14 * 86_400 * 10**6
 
 
-class OrderImportStore(InventoryStore):
+class OrderImportStore(ClockedStore):
     """A store with 100 each of A, B and C."""
 
     def __init__(self, folder: Path) -> None:
-        self.now, self.folder = Clock(), folder
-        super().__init__(clock=self.now)
+        self.folder = folder
+        super().__init__()
         self.execute([calls.put_item(sku) for sku in "ABC"])
         self.receive(dict.fromkeys("ABC", 100))
 

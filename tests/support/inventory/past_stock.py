@@ -3,43 +3,35 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from datetime import datetime
 from typing import Any
 
 import pytest
 from attrs import evolve
-from inventory_kit import DAY_US, Clock, intercept
 
-from distinv import (
-    InventoryStore,
-    Level,
-    calls,
-)
+from distinv import calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.api.values import receipt_of
-from distinv.config import SECOND, Limits
+from distinv.config import Limits
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.state.horizon import NEVER
-from distinv.model import datetime_of
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
+from support.checked_store import DAY_US, ClockedStore, intercept
 
 SMALL = Limits(ledger_block_rows=4, index_step_rows=2, reservations_expired=3)
-Stock = dict[tuple[str, str], Level]
 
 
-class PastStockStore(InventoryStore):
+class PastStockStore(ClockedStore):
     """A store with a manual clock, which can run an earlier protocol and counts its requests."""
 
     def __init__(self, path: str = ":memory:", protocol: int = 3, **limits: int) -> None:
-        self.now = Clock()
         self.limits = evolve(SMALL, **limits)
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)
-            super().__init__(path, clock=self.now, limits=self.limits)
+            super().__init__(path, limits=self.limits)
         self.use_protocol(protocol)
         self.requests = 0
         intercept(self, "query", self._counted)
@@ -52,13 +44,6 @@ class PastStockStore(InventoryStore):
     def use_protocol(self, protocol: int) -> None:
         settings = ClusterSettings(protocol, encode_limits(self.limits, protocol))
         self._backend._cluster_settings = settings
-
-    def wait(self, seconds: float) -> datetime:
-        self.now.now_us += round(seconds * SECOND)
-        return datetime_of(self.now.now_us)
-
-    def stock(self, **options: Any) -> Stock:
-        return {(each.sku, each.location): each for each in self.iter_levels(**options)}
 
     def archive(self, seq: int) -> Iterator[None]:
         """Archive the history up to `seq`. Yield before and after each step of the removal."""

@@ -10,9 +10,7 @@ from distinv.testing.virtual_hosts import Server
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.events import Incoming
 from distinv.wire.keyring import ClusterSeal
-from distinv.wire.messages import (
-    Message,
-)
+from distinv.wire.messages import Message
 
 TILL = make_claims("till-7", "office")
 WHERE = ("10.0.0.9", 4000)

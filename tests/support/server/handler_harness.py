@@ -13,17 +13,8 @@ from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import LeadershipView
-from distinv.wire.batch import (
-    CloseSession,
-    ClusterSettings,
-    LogCommand,
-    OpenCommand,
-    session_id,
-)
-from distinv.wire.messages import (
-    Request,
-    RequestNotAppended,
-)
+from distinv.wire.batch import CloseSession, ClusterSettings, LogCommand, OpenCommand, session_id
+from distinv.wire.messages import Request, RequestNotAppended
 
 TILL, OTHER = NodeId(100), NodeId(101)
 LEADER = NodeId(1)

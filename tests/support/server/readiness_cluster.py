@@ -21,12 +21,9 @@ class ReadinessCluster(VirtualCluster):
         self._metrics = ServerMetrics()
 
     @property
-    def running(self) -> list[Server]:
-        return [server for server in self.servers if server.alive]
-
-    @property
     def followers(self) -> list[Server]:
-        return [server for server in self.running if votes(server) and not server.serves]
+        """The followers that vote."""
+        return [server for server in super().followers if votes(server)]
 
     def why_not_ready(self, server: Server) -> str:
         self._metrics.on_events([tick_of(server.engine, 0, {})])

@@ -7,10 +7,7 @@ from contextlib import asynccontextmanager
 import anyio
 from attrs import evolve
 
-from distinv import (
-    InventoryClient,
-    LogUnavailable,
-)
+from distinv import InventoryClient, LogUnavailable
 from distinv.runtime import driver
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogContext

@@ -1,0 +1,21 @@
+"""Archive history without writing an archive file, which no public call allows."""
+
+from __future__ import annotations
+
+from distinv import InventoryStore
+from distinv.api.calls import Call, together
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+from distinv.model import Receipt
+
+
+def archive_call(machine: StateMachine, seq: int, **fields: int) -> Call[Receipt]:
+    """Return a call that archives the commands up to `seq`. `fields` are those of `Archive`."""
+    record = machine.last_record(seq)
+    assert record is not None
+    return together([Archive(seq, fingerprint(record), after_seq=0, **fields)], None)
+
+
+def archive_up_to(store: InventoryStore, seq: int, **fields: int) -> None:
+    store.execute([archive_call(store.machine, seq, **fields)])
