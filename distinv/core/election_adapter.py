@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from distinv.config import Timing
 from distinv.core.events import Effect, LogMessage, Send
+from distinv.core.late_nominations import LateNominations
 from distinv.election.api import Election, ElectionAction, Nominate, SendElection
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import ElectionMessage, NominateHint
@@ -45,6 +46,7 @@ class ElectionAdapter:
         self._not_before = 0
         """Earliest time of the next `on_deadline` call, whatever deadline the plugin requests."""
         self._timing = timing
+        self.lateness = LateNominations(label, timing)
         self.failure = ""
         """The latest error of the current plugin, if it has had one."""
         self._last_error = ""
@@ -64,6 +66,7 @@ class ElectionAdapter:
         """Continue with another plugin, and tell it who the voters are."""
         self._log_deadline_error(now)
         self.label, self.election, self.failure = label, election, ""
+        self.lateness = LateNominations(label, self._timing)
         self.on_members(self.members, now)
 
     def take_effects(self) -> list[Effect]:
@@ -89,13 +92,18 @@ class ElectionAdapter:
         if leader is not None:
             # Lift the rate limit: nominations made while the leader was reachable had no effect.
             self._next_nomination = now
+        self.lateness.on_suspect(leader, now)
         self._call(lambda: self.election.on_suspect(leader, now), now)
 
     def on_message(self, source: NodeId, message: ElectionMessage, now: int) -> None:
         if message.label == self.label and source in self.members:
             self._call(lambda: self.election.on_message(source, message.body, now), now)
 
-    def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> None:
+    def on_leader(
+        self, leader: NodeId, ballot: Ballot, now: int, *, by_own_watchdog: bool = False
+    ) -> None:
+        if warning := self.lateness.on_leader(ballot, now, by_own_watchdog=by_own_watchdog):
+            self._out.append(LogMessage("warning", warning))
         self._call(lambda: self.election.on_leader(leader, ballot, now), now)
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> None:
@@ -151,9 +159,11 @@ class ElectionAdapter:
                 self._sends_left = _SENDS_MAX
             if action.to in self.members and self._sends_left:
                 self._sends_left -= 1
+                self.lateness.on_action(action.to)
                 self._out.append(Send(action.to, ElectionMessage(self.label, action.body)))
         elif action.node in self.members and now >= self._next_nomination:
             self._next_nomination = now + self._gap_us
+            self.lateness.on_action(action.node)
             if action.node == self._self_id:
                 self.nominated = f"the {self.label!r} election nominates this server"
             else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -359,6 +359,10 @@ class Bootstrapped(_Value, frozen=True):
     """The cluster has been bootstrapped with this id, which every datagram carries from now on."""
 
     cluster_id: int
+
+
+Nominator: TypeAlias = Literal["plugin", "watchdog", "handover"]
+"""The cause of a campaign. In a handover, a leader or a candidate chooses, possibly itself."""
 
 
 class LogMessage(_Value, frozen=True):

@@ -343,7 +343,7 @@ class Follower:
         if node.now >= self._campaign_at:
             node.campaigns.campaign_at = self._watchdog_from(node.now)
             if node.may_campaign():
-                node.become_candidate("no leader for too long")
+                node.become_candidate("no leader for too long", nominated_by="watchdog")
 
     def _watch_leader(self) -> None:
         node, detector = self._node, self._node.detector

@@ -631,6 +631,11 @@ class Leader:
         return self._peers.items()
 
     @property
+    def unreachable(self) -> tuple[NodeId, ...]:
+        """The followers that have stopped responding. `MembersChanged` reports each change."""
+        return self._missing
+
+    @property
     def peers(self) -> tuple[NodeId, ...]:
         return tuple(sorted(self._peers))
 

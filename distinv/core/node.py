@@ -32,6 +32,7 @@ from distinv.core.events import (
     LeaderChanged,
     LinkLost,
     MulticastEnded,
+    Nominator,
     NotAppended,
     OtherClusterFound,
     PeerRefused,
@@ -179,7 +180,11 @@ class Node(Replica):
             self.election_adapter.on_leader(leader, ballot, self.now)
 
     def become_candidate(
-        self, reason: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
+        self,
+        reason: str,
+        ordered_by: Ballot = NO_BALLOT,
+        above: Ballot = NO_BALLOT,
+        nominated_by: Nominator = "handover",
     ) -> None:
         """Start a campaign.
 
@@ -193,6 +198,8 @@ class Node(Replica):
             self.leader = None
             self.emit(LeaderChanged(None, self.promised, False))
         self.campaigns.campaign_at = None
+        self.campaigns.nominated_by = nominated_by
+        self.election_adapter.lateness.on_campaign(self.now)
         self.log_message(f"starting an election: {reason}")
         self.clocks.begin()
         self.postpone_backlog()
@@ -220,7 +227,8 @@ class Node(Replica):
         self.role = leader
         leader.start()
         self.emit(LeaderChanged(self.self_id, ballot, False))
-        self.election_adapter.on_leader(self.self_id, ballot, self.now)
+        by_watchdog = self.campaigns.nominated_by == "watchdog"
+        self.election_adapter.on_leader(self.self_id, ballot, self.now, by_own_watchdog=by_watchdog)
 
     def _leave_role(self, old: Role) -> None:
         """Fail all commands, reads and admin requests that were waiting on the old role."""
@@ -261,7 +269,7 @@ class Node(Replica):
                 self._out.append(effect)  # A candidate does not nominate other servers.
         reason, self.election_adapter.nominated = self.election_adapter.nominated, None
         if reason is not None and self.may_campaign():
-            self.become_candidate(reason)
+            self.become_candidate(reason, nominated_by="plugin")
             self._out.extend(self.election_adapter.take_effects())
 
     # --- status and invariants --------------------------------------------------------------------
@@ -575,11 +583,15 @@ def _on_election(node: Node, source: NodeId, message: ElectionMessage) -> None:
 
 
 def _on_hint(node: Node, source: NodeId, message: NominateHint) -> None:
+    nominated_by: Nominator = "plugin"
     if source == node.promised.node:
         # The candidate is forfeiting its campaign to this server.
+        if node.now < node.campaigns.quiet_until:
+            nominated_by = "handover"
         node.campaigns.quiet_until = node.now
     if node.is_voter(source) and node.may_campaign():
-        node.become_candidate(f"{node.name_of(source)} nominates this server")
+        reason = f"{node.name_of(source)} nominates this server"
+        node.become_candidate(reason, nominated_by=nominated_by)
 
 
 def _for_follower(node: Node, source: NodeId, message: Any) -> None:

@@ -17,7 +17,7 @@ from distinv._util.throttle import Throttle
 from distinv.config import Timing
 from distinv.core.bootstrap import Bootstrap
 from distinv.core.election_adapter import ElectionAdapter
-from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
+from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Nominator, Send
 from distinv.core.failure import FailureDetector, LocalHealth
 from distinv.core.protocols import Protocols, ReportedVersion
 from distinv.core.quorum import VoterSets, is_quorum
@@ -69,6 +69,8 @@ class Campaigns:
     """Number of times that this node has postponed its campaign to let another server go first."""
     forfeited: bool = False
     """Whether this node has already forfeited a campaign to a more up-to-date server."""
+    nominated_by: Nominator = "handover"
+    """The cause of this node's latest campaign."""
 
     def on_leader(self, now: int) -> None:
         """Reset the backoff, because there is a leader."""
@@ -455,7 +457,11 @@ class Replica(Sequencer):
 
     @abstractmethod
     def become_candidate(
-        self, reason: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
+        self,
+        reason: str,
+        ordered_by: Ballot = NO_BALLOT,
+        above: Ballot = NO_BALLOT,
+        nominated_by: Nominator = "handover",
     ) -> None: ...
 
     @abstractmethod

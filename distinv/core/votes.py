@@ -23,6 +23,7 @@ from distinv.wire.messages import (
 def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
     if was_removed(node, source, message.voters_index):
         return
+    node.election_adapter.lateness.on_campaign(node.now)
     granted = not node.hears_leader()
     leader = 0 if granted else node.leader or 0
     node.send(source, PreVoteReply(message.number, granted, node.promised, leader))

@@ -9,10 +9,10 @@ election, methods must be deterministic and do no I/O. `Unicast` uses the reliab
 peer. `Group` sends one unreliable datagram to all servers, if the transport and the network support
 it.
 
-A strategy may relay messages through other servers. It gets no list of members, so it need not
-check the ids that it reads from a message: a `Unicast` to an unknown id never arrives, and the core
-verifies the source of a `Deliver`. A malformed message must cause no exception, and at most 64
-actions.
+A strategy may relay a message through its recipients, which never include a peer that is known to
+be down. A strategy need not check the ids that it reads from a message: a `Unicast` to an unknown
+id never arrives, and the core verifies the source of a `Deliver`. A malformed message must cause no
+exception, and at most 64 actions.
 """
 
 from __future__ import annotations
@@ -91,10 +91,11 @@ class Multicast(Protocol):
         ...
 
     def on_peer_lost(self, peer: NodeId, now: int) -> Iterable[MulticastAction]:
-        """Handle a reset of the link to `peer`. All messages in flight to that peer are lost.
+        """Give up the messages in flight to `peer`, and deliver later ones regardless of them.
 
-        This includes the messages that `peer` should have relayed. Their recipients are not
-        notified, and must detect the gap.
+        Either the link to `peer` was reset, or `peer` has missed a message that the core now
+        resends. The strategy on `peer` may not be notified. A reset also loses the messages that
+        `peer` should have relayed, whose recipients must detect the gap.
         """
         ...
 
@@ -129,6 +130,19 @@ class Acknowledged(Protocol):
 
         The server usually calls this method a few milliseconds after sending a message. One call
         may cover several messages.
+        """
+        ...
+
+
+@runtime_checkable
+class WatchesPeers(Protocol):
+    """Optional interface for a strategy that keeps routes or other state for its peers."""
+
+    def on_peers_down(self, peers: Sequence[NodeId], now: int) -> Iterable[MulticastAction]:
+        """Learn which followers have been silent for `Timing.quorum_us`.
+
+        The leader calls this method whenever the list changes, and with an empty list when it
+        stops leading. A peer leaves the list when it responds or is no longer a follower.
         """
         ...
 

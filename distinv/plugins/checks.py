@@ -20,7 +20,7 @@ from distinv.errors import PluginError
 # `Refreshing` is omitted, because a discovery for 0.1 may have an unrelated method `refresh`.
 _INTERFACES = {
     "election": ("election.api", "Election"),
-    "multicast": ("multicast.api", "Multicast", "Acknowledged"),
+    "multicast": ("multicast.api", "Multicast", "Acknowledged", "WatchesPeers"),
     "discovery": ("discovery.api", "Discovery"),
     "transport": ("transport.api", "Transport", "GroupTransport", "ReliableTransport"),
     "storage": ("storage.api", "Storage"),

@@ -200,7 +200,12 @@ async def _open_network(
         keep_names=getattr(transport, "resolves_names", False),
     )
     found = await plan.discovery(context)
-    discovery = GuardedDiscovery(found, plan.config, plan.observer_group.log_error)
+
+    def log_error(text: str, error: Exception) -> None:
+        plan.observer_group.log_error(f"{text} (discovery {plan.discovery_name!r})", error)
+
+    discovery = GuardedDiscovery(found, plan.config, log_error)
+    plan.settings.discovery_label = plan.discovery_name
     plan.settings.plugin_failures = lambda: [
         *plan.observer_group.failures,
         *(f"the discovery {plan.discovery_name} {each}" for each in discovery.failures.values()),

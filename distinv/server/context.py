@@ -56,6 +56,8 @@ class Settings:
     """The clock for `election_trace.py`, or None if elections are not traced."""
     never_vote: bool = False
     """Whether the server must not be promoted automatically. `expect` is then `JOIN_ONLY`."""
+    discovery_label: str = "static"
+    """Name of the discovery, for the log."""
 
 
 def plugin_random(random: Random) -> Random:

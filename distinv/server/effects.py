@@ -8,6 +8,7 @@ from typing import Any
 from attrs import define, field
 
 from distinv.core import events
+from distinv.core.leader import Leader
 from distinv.entry import ClusterId, NodeId
 from distinv.errors import CorruptLog
 from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
@@ -57,7 +58,7 @@ class Effects:
             events.AdminResult: self._request_answered,
             events.Probe: self._probe,
             events.LeaderChanged: self._leader_changed,
-            events.MembersChanged: lambda effect, now: self.announcer.server_list.changed(),
+            events.MembersChanged: self._members_changed,
             events.Bootstrapped: self._bootstrapped,
             events.LogMessage: lambda effect, now: context.lines.append(effect),
             **dict.fromkeys(
@@ -124,7 +125,16 @@ class Effects:
         if (address := self.context.endpoint.address_of(effect.peer)) is not None:
             self.probes.append((effect.peer, address))
 
+    def _members_changed(self, effect: events.MembersChanged, now: int) -> None:
+        self.announcer.server_list.changed()
+        self._report_peers_down(now)
+
+    def _report_peers_down(self, now: int) -> None:
+        role = self.context.node.role
+        self.multicaster.on_peers_down(role.unreachable if isinstance(role, Leader) else (), now)
+
     def _leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
+        self._report_peers_down(now)
         self.context.update_leadership_view()
         self.client_handler.on_leadership(effect.serving)
         self.admin.on_leadership()

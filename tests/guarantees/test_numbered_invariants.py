@@ -264,6 +264,17 @@ distinv/server/log/multicaster.py
  3. A peer is probed when the strategy stops serving it.
     server/test_multicaster.py::test_peer_is_probed_once_when_the_strategy_stops_serving_it
     server/test_switch.py::test_entry_that_the_old_multicast_loses_is_resent_at_once
+ 4. A peer that is down is not passed to the strategy.
+    server/test_fallback_warnings.py::test_multicast_learns_which_peers_are_down
+ 5. A strategy learns of each missed entry, and is named if that recurs.
+    server/test_fallback_warnings.py::test_multicast_that_keeps_its_dead_relay_is_named_once
+
+distinv/core/late_nominations.py
+ 1. An election that leaves its work to the watchdog is named.
+    core/test_late_nominations.py::test_third_late_nomination_of_five_causes_a_warning
+    core/test_late_nominations.py::test_idle_election_is_named_by_the_winner_at_once
+ 2. A plugin is not blamed for other delays.
+    core/test_late_nominations.py::test_election_is_not_blamed_for_other_delays
 
 distinv/server/log/running_plugins.py
  1. A server runs the plugins that its applied state selects.

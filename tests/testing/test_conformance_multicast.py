@@ -10,6 +10,7 @@ import pytest
 from numbered import Begin, Numbered, decoder
 from relaying import HEADER, Relaying
 from small_plans import SPLIT
+from support.chain_multicast import FixedChain
 
 from distinv.entry import NodeId
 from distinv.multicast.api import (
@@ -221,6 +222,7 @@ BROKEN_PLUGINS: list[tuple[str, MulticastFactory]] = [
     ("test_after_a_lost_link_nothing_old_is_delivered", ResendsAfterReset),
     ("test_after_a_lost_link_it_goes_on", DropsPeerAfterReset),
     ("test_after_a_lost_link_it_goes_on", ReturnsNone),
+    ("test_delivery_resumes_after_a_relay_crashes", FixedChain),
     ("test_a_peer_that_comes_later_hears_all_from_then_on", IgnoresNewPeers),
     ("test_a_peer_that_comes_later_hears_all_from_then_on", GroupOnly),
     ("test_the_same_calls_give_the_same_actions", Nondeterministic),

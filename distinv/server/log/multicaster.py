@@ -16,6 +16,9 @@ strategies have the same name and were selected by the same switch, or by none. 
 2. A strategy receives only the messages of the same instance. Others are dropped.
 3. When the strategy stops serving a peer, the core probes that peer, in case the last message was
    dropped.
+4. A peer that is down is not passed to the strategy, which could choose it as a relay.
+5. If a peer misses an entry that was left to the strategy, the core resends it and the strategy
+   gets `on_peer_lost`. If that keeps happening, a warning names the strategy.
 
 A server before protocol 3 names no instance, and cannot take part in a cluster that has switched.
 It counts as using the same strategy until it misses entries.
@@ -33,6 +36,7 @@ from random import Random
 from zlib import crc32
 
 from distinv._util.field_types import NUMBER_MAX
+from distinv._util.throttle import Throttle
 from distinv.core import events
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
@@ -47,8 +51,10 @@ from distinv.multicast.api import (
     MulticastFactory,
     OnlyLinks,
     Unicast,
+    WatchesPeers,
 )
 from distinv.server.context import Context, plugin_random
+from distinv.server.log.missed_entries import MISSES_MAX, MissedEntries
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.events import Incoming
 from distinv.wire.messages import Append, AppendAck, AppendMismatch, HeartbeatAck, MulticastBody
@@ -74,6 +80,7 @@ class Multicaster:
         self._endpoint = context.endpoint
         self._body_bytes_max = context.limits.message_bytes - WRAPPING_BYTES
         self._on_failed = on_failed
+        self._down: tuple[NodeId, ...] = ()
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
@@ -117,6 +124,10 @@ class Multicaster:
         """The latest `HeartbeatAck.multicast` from each connected peer."""
         self._ack_strategy = strategy if isinstance(strategy, Acknowledged) else None
         self._stability = Stability()
+        self._watching_strategy = strategy if isinstance(strategy, WatchesPeers) else None
+        self._name = name
+        self._missed = MissedEntries(self._context.timing)
+        self._warnings = Throttle(self._context.timing.alarm_us, 1)
 
     # --- calls from the engine -----------------------------------------------------------------
 
@@ -131,6 +142,27 @@ class Multicaster:
             self._disable_strategy(error, now)
         for peer in served:
             self._context.step(events.MulticastEnded(peer), now)
+        if self._down:
+            self._report_down(now)
+
+    def on_peers_down(self, peers: tuple[NodeId, ...], now: int) -> None:
+        """Learn which followers do not respond to this leader."""
+        if peers == self._down:
+            return
+        served = [peer for peer in peers if self._serves(peer)]
+        self._down = peers
+        self._report_down(now)
+        for peer in served:
+            self._missed.on_down(peer)
+            self._context.step(events.MulticastEnded(peer), now)
+
+    def _report_down(self, now: int) -> None:
+        strategy = self._watching_strategy
+        if strategy is not None:
+            self._call_strategy(lambda: strategy.on_peers_down(self._down, now), now)
+
+    def _serves(self, peer: NodeId) -> bool:
+        return self._reported.get(peer, "") in self._same and peer not in self._down
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body = encode(message)
@@ -145,11 +177,12 @@ class Multicaster:
     ) -> None:
         audience = []
         for peer in peers:
-            if self._reported.get(peer, "") in self._same:
+            if self._serves(peer):
                 audience.append(peer)
             else:
                 self._endpoint.send(peer, body, now)
         if audience:
+            self._missed.on_sent(audience, message)
             if self._ack_strategy is not None:
                 self._stability.on_sent(message)
             self._call_strategy(lambda: strategy.on_send(tuple(audience), body, now), now)
@@ -176,8 +209,24 @@ class Multicaster:
                 self._reported[peer] = message.multicast
             if was_served and message.multicast not in self._same:
                 self._context.step(events.MulticastEnded(peer), now)
-        elif type(message) is AppendMismatch and self._reported.get(peer, "") is None:
+        elif type(message) is AppendMismatch:
+            self._on_mismatch(peer, message, now)
+
+    def _on_mismatch(self, peer: NodeId, mismatch: AppendMismatch, now: int) -> None:
+        if self._reported.get(peer, "") is None:
             self._reported[peer] = ""  # The peer may be unable to read the strategy's messages.
+            return
+        if not self._missed.on_mismatch(peer, mismatch, now):
+            return
+        misses = self._missed.misses_of(peer)
+        self._report_lost(peer, now)
+        if misses > MISSES_MAX and self._warnings.allows("", now):
+            self._context.log(
+                f"the multicast {self._name!r} has failed {misses} times to deliver entries to "
+                f"{self._context.node.name_of(peer)}. The core resends them, but commands may be "
+                "slow. Repair the plugin, or select another with `distinv switch --multicast`",
+                "warning",
+            )
 
     def _on_ack(self, peer: NodeId, ack: AppendAck, now: int) -> None:
         ack_strategy = self._ack_strategy
@@ -186,6 +235,10 @@ class Multicaster:
 
     def on_peer_lost(self, peer: NodeId, now: int) -> None:
         self._reported.pop(peer, None)  # The peer may have restarted with another strategy.
+        self._missed.forget(peer)
+        self._report_lost(peer, now)
+
+    def _report_lost(self, peer: NodeId, now: int) -> None:
         strategy = self.strategy
         if strategy is not None:
             self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
@@ -280,7 +333,7 @@ class Multicaster:
         if self.strategy is None:
             return
         name = self.strategy.__class__.__name__  # `type` would name a proxy of the plugin.
-        self.strategy = self._ack_strategy = None
+        self.strategy = self._ack_strategy = self._watching_strategy = None
         self.failed = self.failed_in_turn = True
         text = (
             f"the multicast strategy {name} failed and has been disabled: {error!r}. This server "

@@ -17,6 +17,7 @@ from distinv.server.clients.histories import Histories
 from distinv.server.context import Context
 from distinv.server.peers.address_hints import AddressHints
 from distinv.server.peers.copies import Copies
+from distinv.server.peers.discovery_watch import DiscoveryWatch
 from distinv.server.peers.dissolving import Dissolving
 from distinv.server.peers.namesakes import Namesakes
 from distinv.server.peers.server_list import ServerList
@@ -55,6 +56,7 @@ class Announcer:
         self.announce_at = now
         self.server_list = ServerList(context, client_handler, now)
         self.hints = AddressHints(context, self.server_list)
+        self._discovery_watch = DiscoveryWatch(context)
         self.copies = Copies(context, self.server_list)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
@@ -92,6 +94,7 @@ class Announcer:
         # Also send to the servers named in the log, so that they learn which of our addresses they
         # can reach.
         targets = [*self._targets(), *self._node.announced_addresses()]
+        self._discovery_watch.on_announce(targets, self.hints.addresses.values(), now)
         targets += [each for each in self.hints.beacon_targets() if each not in targets]
         if self._settings.never_vote and self._node.leader is not None:
             # Only a beacon tells the leader that it must watch this server as a copy.
@@ -170,6 +173,7 @@ class Announcer:
                 self._alarm(incoming, beacon, now)
                 return False
             self.histories.on_beacon(incoming, beacon, now, self._notify_foreign_server)
+        self._discovery_watch.on_beacon()
         if not endpoint.connected(incoming.peer):
             endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
         if self.server_list.on_beacon(incoming.peer, beacon, now):

@@ -7,7 +7,7 @@ from typing import ClassVar, Self
 
 import pytest
 
-from distinv.config import SECOND
+from distinv.config import SECOND, Timing
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.testing.conformance.multicast_harness import MulticastHarness
@@ -111,6 +111,16 @@ class MulticastSuite(DeterministicSuite):
         net.check()
         net.check_arrived(1, 2, [b"later %d" % number for number in range(5)])
 
+    def test_delivery_resumes_after_a_relay_crashes(self) -> None:
+        """The other peers receive new messages, whichever peer has crashed.
+
+        The crashed peer is no longer a recipient, and is reported to `on_peers_down`. A peer that
+        has missed a message in the meantime is reported to `on_peer_lost`.
+        """
+        for count in (3, 5, 7):
+            for relay in range(2, count + 1):
+                self._crash_relay(MulticastHarness(self.factory, count), relay)
+
     def test_a_peer_that_comes_later_hears_all_from_then_on(self) -> None:
         """A peer that joins late receives all messages that are sent after it has joined."""
         net = MulticastHarness(self.factory, 4)
@@ -171,6 +181,24 @@ class MulticastSuite(DeterministicSuite):
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"
 
     # --- helpers ------------------------------------------------------------------------------
+
+    def _crash_relay(self, net: MulticastHarness, relay: int) -> None:
+        _leader, *followers = net.alive()
+        for number in range(5):
+            net.send(1, b"before the crash %d" % number)
+            net.run(net.now + SECOND)
+        net.crash(relay)
+        net.send(1, b"before the crash is noticed", followers)
+        net.run(net.now + Timing().quorum_us)
+        net.notice_crashes(1)
+        later = [b"%d after the crash of server %d" % (number, relay) for number in range(5)]
+        for body in later:
+            net.send(1, body)
+        net.run(net.now + TIMEOUT_US)
+        net.check()
+        for peer in followers:
+            if peer != relay:
+                net.check_arrived(1, peer, later)
 
     def _run_with_faults(self, *, seed: int) -> MulticastHarness:
         net = MulticastHarness(self.factory, 4, seed=seed, loss=0.2, reordering=True)

@@ -23,6 +23,7 @@ from distinv.multicast.api import (
     MulticastContext,
     MulticastFactory,
     Unicast,
+    WatchesPeers,
 )
 from distinv.testing.conformance.harness import Harness, format_body
 
@@ -65,6 +66,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         """Sequence number of each message, counted per sender. Acknowledgements use this number."""
         self._links: Counter[tuple[int, int]] = Counter()
         """Number of resets of each link. A reset drops the messages in flight."""
+        self._crashed: list[NodeId] = []
         for number in range(1, count + 1):
             random = Random(self.random.getrandbits(64))
             context = MulticastContext(
@@ -75,8 +77,8 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
     # --- events -------------------------------------------------------------------------------
 
     def send(self, source: int, body: bytes, peers: Sequence[int] | None = None) -> None:
-        """Multicast `body` from `source` to `peers`, by default to all other servers."""
-        ids = self.machines if peers is None else map(NodeId, peers)
+        """Multicast `body` from `source` to `peers`, by default to all other live servers."""
+        ids = self.alive() if peers is None else map(NodeId, peers)
         others = [peer for peer in ids if peer != source]
         self.note(f"{source} multicasts {format_body(body)} to {others}")
         for peer in others:
@@ -100,6 +102,24 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         self._links[source, to] += 1
         self._sent.setdefault((source, to), [[]]).append([])
         self.call(source, lambda each: each.on_peer_lost(NodeId(to), self.now))
+
+    def alive(self) -> list[NodeId]:
+        return [node for node in self.machines if node not in self._crashed]
+
+    def crash(self, node: int) -> None:
+        """Stop a server without notifying the others."""
+        self.note(f"{node} crashes")
+        self._crashed.append(NodeId(node))
+
+    def notice_crashes(self, source: int) -> None:
+        """Report the crashed peers and those that have missed a message, as a leader does."""
+        multicast = self.machines[NodeId(source)]
+        if isinstance(multicast, WatchesPeers):
+            self.call(source, lambda _: multicast.on_peers_down(tuple(self._crashed), self.now))
+        for peer in self.alive():
+            sent = self._sent.get((source, peer), [[]])[-1]
+            if sent and sent[-1] not in self._delivered.get((source, peer), []):
+                self.reset(source, peer)
 
     # --- checks -------------------------------------------------------------------------------
 
@@ -201,6 +221,8 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
                     self.after(delay_us, self._receive, source, to, action.body)
 
     def _receive(self, source: NodeId, to: NodeId, body: bytes) -> None:
+        if to in self._crashed:
+            return
         self.note(f"{to} receives {format_body(body)} from {source}")
         self.call(to, lambda each: each.on_message(source, body, self.now))
 
