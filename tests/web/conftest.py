@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
+from support.web.asgi_shop import KEY, AsgiShop, running_page
 
 from distinv.testing.cluster import MemoryCluster
 from distinv.web import make_app
@@ -32,3 +33,23 @@ async def call(distinv_cluster: MemoryCluster) -> AsyncIterator[Caller]:
         await call("PUT", "/items/PLATE", {})
         await call("POST", "/receive", {"lines": {"MUG": 5, "PLATE": 1}})
         yield call
+
+
+@pytest.fixture
+async def shop(server_count):
+    async with MemoryCluster(server_count, key=KEY) as cluster, cluster.client() as client:
+        await client.put_item("MUG", name="Blue mug", attributes={"ean": "0036000291452"})
+        await client.put_item("FLOUR", name="Flour", unit="kg", scale=3)
+        await client.receive({"MUG": 5})
+        async with running_page(
+            client,
+            open_client=lambda credential: cluster.client(None, key=credential),
+            hosts=["localhost"],
+            direct=True,
+        ) as (app, stock):
+            yield AsgiShop(cluster, client, stock, app)
+
+
+@pytest.fixture
+def no_saved_layouts(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))

@@ -15,8 +15,8 @@ from urllib.parse import parse_qsl, quote
 
 import msgspec
 import pytest
-from asgi_caller import Caller
 from attrs import Factory, frozen
+from support.web.asgi_caller import Caller
 
 from distinv import AnswerNeeded, InvalidRequest, InventoryStore, Layout
 from distinv.api.json_values import plain

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-import test_page
 from support.polling import eventually
 
 from distinv import Unavailable
@@ -14,7 +13,6 @@ from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.messages import ServerInfo
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 
 @pytest.fixture

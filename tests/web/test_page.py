@@ -6,21 +6,23 @@ import json
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
 import anyio
 import pytest
-from asgi_caller import Caller
 from msgspec.structs import replace
 from starlette.applications import Starlette
 from starlette.routing import Mount
+from support.web.asgi_caller import Caller
+from support.web.asgi_shop import COUNT, KEY, MUG
+from support.web.markup import cells
 
-from distinv import InventoryStore, Item, LiveStock, new_key
+from distinv import InventoryStore, Item, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.inventory.protocol.kinds import MOVEMENTS
-from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web import make_app, page
+from distinv.testing import jumping_clock
+from distinv.web import page
 from distinv.web.page.chart import curve_of
 from distinv.web.page.language import LANGUAGES, FormError
 from distinv.web.page.visit import macros
@@ -28,9 +30,6 @@ from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
 
-KEY = new_key()
-MUG = "/ui/article?sku=MUG"
-COUNT = "/ui/stocktake?id=1"
 
 both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
 """For tests that involve timeouts, concurrent requests or the lifetime of a visitor's client."""
@@ -39,49 +38,6 @@ both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indir
 @pytest.fixture(params=["asyncio"])
 def anyio_backend(request):
     return jumping_clock(request.param)
-
-
-class Shop:
-    def __init__(self, cluster, client, stock, app):
-        self.cluster, self.client, self.stock, self.app = cluster, client, stock, app
-        self.headers = {}
-
-    async def get(self, path, **headers):
-        await anyio.sleep(0.3)  # Let the stock copy catch up in virtual time.
-        return await Caller(self.app)("GET", path, **self.headers, **headers)
-
-    async def text(self, path, **headers):
-        return (await self.get(path, **headers)).body.decode()
-
-    async def post(self, path, **form):
-        return await Caller(self.app)("POST", path, body=urlencode(form).encode(), **self.headers)
-
-    async def sign_in(self, credential):
-        self.headers = {"x_forwarded_for": "10.0.0.9", "x_forwarded_proto": "https"}
-        answer = await self.post(
-            "/ui/sign-in", credential=write_credential(credential) + "# a note"
-        )
-        self.headers["cookie"] = answer.headers.get("set-cookie", "").partition(";")[0]
-        return answer
-
-
-@pytest.fixture
-async def shop(server_count):
-    async with MemoryCluster(server_count, key=KEY) as cluster, cluster.client() as client:
-        await client.put_item("MUG", name="Blue mug", attributes={"ean": "0036000291452"})
-        await client.put_item("FLOUR", name="Flour", unit="kg", scale=3)
-        await client.receive({"MUG": 5})
-        async with LiveStock(client) as stock:
-            app = make_app(
-                client,
-                open_client=lambda credential: cluster.client(None, key=credential),
-                hosts=["localhost"],
-                direct=True,
-                stock=stock,
-            )
-            async with app.router.lifespan_context(app):
-                await stock.wait()
-                yield Shop(cluster, client, stock, app)
 
 
 @pytest.mark.slow
@@ -154,13 +110,6 @@ async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     await shop.post(COUNT, action="apply")
     assert [each.on_hand for each in await shop.client.levels(["MUG", "FLOUR"])] == [3, 1500]
     assert b"is closed" in (await shop.post(COUNT, code="MUG")).body
-
-
-def cells(html, section):
-    """Return the texts in each row of the table in a section."""
-    table = html.partition(f'id="{section}"')[2].partition("</table>")[0]
-    rows = [re.findall(r"(?s)<t[hd]\b.*?>(.*?)</t[hd]>", row) for row in table.split("<tr")[1:]]
-    return [[" ".join(re.sub("<.*?>", "", cell).split()) for cell in row] for row in rows]
 
 
 async def test_waiting_units_are_shown_only_while_a_backorder_waits(shop):

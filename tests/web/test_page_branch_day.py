@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from browser_shop import IN_BROWSER, SCREEN, Browser, Clerk, launch, open_shop
 from playwright.sync_api import expect, sync_playwright
+from support.web.browser_shop import IN_BROWSER, SCREEN, Browser, Clerk, launch, open_shop
 
 from distinv import Line
 
@@ -27,8 +27,7 @@ def browser():
 
 
 @pytest.fixture
-def shop(browser, tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+def shop(browser, no_saved_layouts):
     with open_shop(Browser(browser)) as shop:
         for store in STORES:
             shop.client.put_location(store)

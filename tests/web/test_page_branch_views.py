@@ -8,12 +8,12 @@ from datetime import UTC, datetime, timedelta
 
 import anyio
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
+from support.web.asgi_shop import running_page
 
-from distinv import LiveStock, PartitionedClient, Till
+from distinv import PartitionedClient, Till
 from distinv.api.history.movements import MovementReader
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web import make_app
 from distinv.web.page import reordering
 
 pytestmark = pytest.mark.anyio
@@ -44,16 +44,13 @@ async def client(distinv_cluster):
 
 @asynccontextmanager
 async def page_of(client):
-    async with LiveStock(client) as stock:
-        app = make_app(client, hosts=["localhost"], direct=True, stock=stock)
+    async with running_page(client, hosts=["localhost"], direct=True) as (app, stock):
 
         async def get(path, **headers):
             await stock.catch_up()
             return await Caller(app)("GET", path, **headers)
 
-        async with app.router.lifespan_context(app):
-            await stock.wait()
-            yield get
+        yield get
 
 
 @pytest.fixture

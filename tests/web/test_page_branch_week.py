@@ -11,8 +11,8 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from browser_shop import IN_BROWSER, SCREEN, Browser, Clerk, launch, open_shop
 from playwright.sync_api import expect, sync_playwright
+from support.web.browser_shop import IN_BROWSER, SCREEN, Browser, Clerk, launch, open_shop
 
 pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
@@ -33,8 +33,7 @@ def browser():
 
 
 @pytest.fixture
-def shop(browser, tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+def shop(browser, no_saved_layouts):
     with open_shop(Browser(browser)) as shop:
         office = shop.client
         for name in "leeds", "york", "to-leeds", "on-order":

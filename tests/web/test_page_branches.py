@@ -8,21 +8,22 @@ from urllib.parse import urlencode
 
 import anyio
 import pytest
-import test_page
-import test_page_uploads
-from support.page_forms import forms_in
-from test_page import COUNT, KEY, MUG
-from test_page_lists import download, keys
-from test_page_uploads import Browser, multipart
+from support.web.asgi_shop import COUNT, KEY, MUG, download
+from support.web.forms import forms_in
+from support.web.markup import keys
+from support.web.tab import Tab
 
 from distinv import Line
 from distinv.credentials import make_claims
+from distinv.testing import jumping_clock
 from distinv.wire.keyring import make_credential
 
-pytestmark = pytest.mark.anyio
-anyio_backend = test_page.anyio_backend
-shop = test_page.shop
-no_saved_layouts = test_page_uploads.no_saved_layouts
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("no_saved_layouts")]
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
 
 
 @pytest.fixture(autouse=True)
@@ -38,11 +39,7 @@ def selected(html):
 
 
 async def upload(browser, location, text, kind="receive"):
-    body = multipart(text.encode(), kind=kind)
-    media = "multipart/form-data; boundary=EDGE"
-    return await browser.open(
-        f"/ui/files?location={location}", "POST", body=body, content_type=media
-    )
+    return await browser.upload(text, kind, path=f"/ui/files?location={location}")
 
 
 async def mugs(shop):
@@ -156,13 +153,13 @@ async def test_name_of_an_item_always_comes_with_its_sku(shop):
     seq = (await shop.client.purchase({"MUG": 1})).seq
     addresses = [f"/?booked={seq}", f"/ui/booking?seq={seq}", f"{COUNT}&last=MUG", MUG]
     for address in *addresses, "/ui/history", "/ui/orders", "/ui/order?id=1":
-        text = await Browser(shop.app).open(address)
+        text = await Tab(shop.app).open(address)
         assert set(re.findall(r"Blue mug\W*(\w*)", text)) == {"MUG"}, address
 
 
 @pytest.mark.parametrize("headings", ["sku,quantity", "Artikel,Menge,Farbton"])
 async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings):
-    browser = Browser(shop.app, sec_fetch_site="same-origin")
+    browser = Tab(shop.app, sec_fetch_site="same-origin")
 
     async def book(location, text):
         await upload(browser, location, text)
@@ -196,7 +193,7 @@ async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, pa
 
 
 async def test_saved_location_wins_over_the_chosen_one(shop):
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     await upload(browser, "", "Artikel,Menge\nMUG,1\n")
     await browser.press("Read with these columns", location="leeds")
     await browser.press("Book the file")
@@ -206,7 +203,7 @@ async def test_saved_location_wins_over_the_chosen_one(shop):
 
 
 async def test_cumulative_orders_stay_at_main(shop):
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     text = "order,sku,quantity\nA1,MUG,1\n"
     await upload(browser, "", text, "orders")
     await browser.press("Book the file")
@@ -219,7 +216,7 @@ async def test_cumulative_orders_stay_at_main(shop):
 
 @pytest.mark.parametrize(("first", "second"), [("main", "york"), ("york", "")])
 async def test_earlier_booking_is_completed_at_its_location(shop, first, second):
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     text = "sku,quantity\nMUG,1\n"
     await upload(browser, first, text)
     await browser.press("Book the file")
@@ -231,7 +228,7 @@ async def test_earlier_booking_is_completed_at_its_location(shop, first, second)
 
 
 async def test_undone_upload_does_not_decide_the_location(shop):
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     text = "sku,quantity\nMUG,1\n"
     await upload(browser, "leeds", text)
     await browser.press("Book the file")
@@ -241,7 +238,7 @@ async def test_undone_upload_does_not_decide_the_location(shop):
 
 @pytest.mark.parametrize("chosen", ["york", ""])
 async def test_source_of_a_move_does_not_change_the_choice(shop, chosen):
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     await browser.open(f"/ui/scan?location={chosen}")
     address = re.search('id="draft" method="post" action="(.*?)"', browser.html)[1]
     form = "kind=move&location=main&destination=york&code=MUG&key=k"
@@ -272,7 +269,7 @@ async def test_orders_of_a_branch_are_read_again_only_after_its_changes(shop):
 
 async def test_history_offers_to_search_all_locations(shop):
     await shop.client.purchase({"MUG": 1}, location="leeds", reference="R1")
-    browser = Browser(shop.app)
+    browser = Tab(shop.app)
     assert "No movements at york" in await browser.open("/ui/history?reference=R1&location=york")
     link = re.search('href="([^"]*)">Search all', browser.html)[1]
     assert "Blue mug" in await browser.open(link.replace("&amp;", "&"))

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import pytest
-import test_page
-from test_page import MUG, cells
-from test_page_lists import download, keys, link
+from support.web.asgi_shop import MUG, AsgiShop, download
+from support.web.markup import cells, keys, link
 
 from distinv import LiveStock, calls
 from distinv.api import query_builders
@@ -14,7 +13,6 @@ from distinv.web.app import make_app
 from distinv.web.page import listing
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 CLAIM = "/ui/order?id=1"
 WORDS = "sold, but not in the books"
@@ -115,7 +113,7 @@ async def test_first_page_of_a_new_app_shows_old_claims(shop, claim, is_loaded):
             await stock.wait()
         app = make_app(shop.client, hosts=["localhost"], direct=True, stock=stock)
         async with app.router.lifespan_context(app):
-            second = test_page.Shop(shop.cluster, shop.client, stock, app)
+            second = AsgiShop(shop.cluster, shop.client, stock, app)
             assert keys(await second.text("/ui/claims")) == ["1 MUG"]
             assert stock.copy.till_claims.units("MUG").total == 2
             assert stock.is_current

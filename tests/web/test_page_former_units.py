@@ -5,15 +5,13 @@ from __future__ import annotations
 import csv
 
 import pytest
-import test_page
-from test_page import cells
+from support.web.markup import cells
 
 from distinv import InvalidRequest, calls
 from distinv.inventory.protocol.queries import FormerUnitsQuery
 from distinv.testing import jumping_clock
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 CREATE = calls.put_item("OIL", unit="kg", scale=1)
 RECEIVE = calls.receive({"OIL": 15})

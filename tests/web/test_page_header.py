@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-import html
 import re
 from datetime import timedelta
 from urllib.parse import parse_qs, urlsplit
 
 import anyio
 import pytest
-from asgi_caller import Caller
-from support.page_forms import forms_in
+from support.web.asgi_shop import KEY, running_page
+from support.web.forms import forms_in
+from support.web.tab import Tab
 
-from distinv import LiveStock, new_key
 from distinv.credentials import make_claims
 from distinv.errors import OutcomeUnknown
 from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web import make_app
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
 
-KEY = new_key()
 ITEM = "/ui/article?sku=MUG"
 WITHOUT_GOODS = {
     *("/ui/new-item", "/ui/edit-item", "/ui/locations", "/ui/stocktakes"),
@@ -33,27 +30,18 @@ WITHOUT_GOODS = {
 """Paths, or paths with an action, that need no header. Every other form is tested."""
 
 
-class Tab:
+class TabWithClock(Tab):
+    """Knows the cluster's time, and returns each view as HTML."""
+
     def __init__(self, app, now):
-        self._call = Caller(app, sec_fetch_site="same-origin")
-        self._cookie = "distinv-uploads=clerk"
+        super().__init__(app, sec_fetch_site="same-origin")
         self._now = now
 
     async def open(self, path, method="GET", **request):
         await anyio.sleep(0.1)  # The copy of the stock catches up in virtual time.
-        response = await self._call(method, path, cookie=self._cookie, **request)
-        if response.status == 303:
-            return await self.open(response.headers["location"])
-        self.status = response.status
-        self.html = response.body.decode()
+        self.cookies = {"distinv-uploads": "clerk"}  # No cookie may remember the workplace.
+        await super().open(path, method, **request)
         return self.html
-
-    def links(self, text=""):
-        found = re.findall(f'<a [^>]*href="(/[^"#]*)[^>]*>{text}', self.html)
-        return [html.unescape(link) for link in found]
-
-    def form(self, name):
-        return next(f for f in forms_in(self.html) if name in (f.id, f.fields.get("action")))
 
     def ago(self, hours):
         return self._now - timedelta(hours=hours)
@@ -68,8 +56,7 @@ def anyio_backend():
 
 
 @pytest.fixture
-async def cluster(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+async def cluster(no_saved_layouts):
     async with MemoryCluster(1, key=KEY) as cluster:
         yield cluster
 
@@ -93,11 +80,8 @@ async def tab(cluster, client, key):
     now = (await client.receive({"MUG": 1})).at
     for name in "leeds", "york":
         await client.receive({"MUG": 50}, location=name, occurred_at=now - timedelta(days=30))
-    async with cluster.client(None, key=key) as web, LiveStock(web) as stock:
-        app = make_app(web, stock=stock)
-        async with app.router.lifespan_context(app):
-            await stock.wait()
-            yield Tab(app, now)
+    async with cluster.client(None, key=key) as web, running_page(web) as (app, _):
+        yield TabWithClock(app, now)
 
 
 async def mugs(client):

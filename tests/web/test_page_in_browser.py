@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 from anyio.from_thread import start_blocking_portal
 from axe_playwright_python.sync_playwright import Axe
-from browser_shop import FULL_BROWSER, launch
 from playwright.sync_api import expect, sync_playwright
+from support.web.browser_shop import FULL_BROWSER, launch
 
 from distinv import sync
 from distinv.testing.processes import ServerProcesses

@@ -6,24 +6,20 @@ import re
 from datetime import timedelta
 from decimal import Decimal
 from html import unescape
-from types import SimpleNamespace
-from urllib.parse import parse_qsl, quote
+from urllib.parse import quote
 
 import anyio
 import pytest
-import test_page
-from test_page import COUNT, KEY, MUG, cells
+from support.web.asgi_shop import COUNT, KEY, MUG, download
+from support.web.markup import cells, keys, link
 
 from distinv import Page, VersionMismatch, calls
 from distinv.credentials import make_claims
 from distinv.testing import jumping_clock
 from distinv.web.page import listing
-from distinv.web.page.downloads import TABLES
-from distinv.web.page.language import LANGUAGES
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 EDIT = "/ui/edit-item?sku=MUG"
 NEW = "/ui/new-item"
@@ -33,15 +29,6 @@ REVIEW = f"{COUNT}&show=review"
 @pytest.fixture
 def anyio_backend():
     return jumping_clock("asyncio")
-
-
-def keys(html):
-    return re.findall(r'<(?:tr|li) data-key="(.*?)"', html.partition('id="cluster"')[0])
-
-
-def link(html, rel):
-    found = re.search(f'href="([^"]*)" rel="{rel}"', html)
-    return found and unescape(found[1])
 
 
 def fields(html):
@@ -56,18 +43,6 @@ def fields(html):
 def facts(html):
     pairs = re.findall(r"(?s)<dt>(.*?)</dt>\s*<dd>(.*?)</dd>", html)
     return [(name, " ".join(re.sub("<.*?>", "", value).split())) for name, value in pairs]
-
-
-async def download(shop, name, query=""):
-    await anyio.sleep(0.3)
-    values = dict(parse_qsl(query))
-    visit = SimpleNamespace(
-        client=shop.client, stock=shop.stock, language=LANGUAGES["en"], query=values
-    )
-    visit.number = lambda name: int(values[name])
-    visit.item = shop.stock.get_item
-    table = await TABLES[name](visit)
-    return [dict(zip(table.headings, row, strict=True)) async for row in table.rows]
 
 
 # --- Stock ------------------------------------------------------------------------------------

@@ -7,8 +7,8 @@ import os
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from browser_shop import IN_BROWSER, chromium, open_shop
 from playwright.sync_api import expect
+from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 
 pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)

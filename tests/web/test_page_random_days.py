@@ -15,8 +15,8 @@ from collections import Counter
 from random import Random
 
 import pytest
-from browser_shop import IN_BROWSER, chromium, open_shop
 from playwright.sync_api import expect
+from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 
 pytestmark = IN_BROWSER
 

@@ -6,12 +6,10 @@ import json
 from datetime import timedelta
 
 import pytest
-import test_page
 
 from distinv.testing import jumping_clock
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 
 @pytest.fixture

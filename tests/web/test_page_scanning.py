@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import re
-from html import unescape
-from html.parser import HTMLParser
 
 import anyio
 import pytest
-from test_page import KEY, MUG, cells, shop  # noqa: F401
+from support.web.asgi_shop import KEY, MUG, on_hand
+from support.web.markup import cells
+from support.web.scan_screen import submit, visit
 
 from distinv.credentials import make_claims
 from distinv.testing import jumping_clock
 from distinv.web.page import draft
 from distinv.wire.keyring import make_credential
 
-# ruff: noqa: F811
 pytestmark = pytest.mark.anyio
 
 EAN = "036000291452"
@@ -24,62 +23,6 @@ EAN = "036000291452"
 @pytest.fixture
 def anyio_backend():
     return jumping_clock("asyncio")
-
-
-class Screen(HTMLParser):
-    """A rendered page, with the fields that a browser would send for the scan screen's form."""
-
-    def __init__(self, shop, answer):
-        super().__init__()
-        self.shop, self.status, self.html = shop, answer.status, answer.body.decode()
-        self.text = " ".join(unescape(re.sub("<.*?>", "", self.html, flags=re.S)).split())
-        self.fields = {}
-        self.feed(self.html.partition('<form id="draft"')[2])
-
-    def handle_starttag(self, tag, attributes):
-        given = dict(attributes)
-        if tag == "select":
-            self._select = given["name"]
-        elif tag == "option" and ("selected" in given or self._select not in self.fields):
-            self.fields[self._select] = given["value"]
-        elif tag == "input" and given.get("type") != "checkbox":
-            self.fields[given["name"]] = given.get("value", "")
-
-    @property
-    def ids(self):
-        return [name.partition(".")[2] for name in self.fields if name.startswith("quantity.")]
-
-    @property
-    def lines(self):
-        get = self.fields.get
-        return [(get(f"sku.{n}") or f"?{get(f'code.{n}')}", get(f"quantity.{n}")) for n in self.ids]
-
-    def link(self, path):
-        return unescape(re.search(f'(?:href|action)="({path}.*?)"', self.html)[1])
-
-    async def send(self, do="add", **fields):
-        return await submit(self.shop, "/ui/scan", **self.fields | fields, do=do)
-
-    async def scan(self, *codes, **fields):
-        return await self.send(code="\n".join(codes), **fields)
-
-    async def undo(self):
-        return await submit(self.shop, self.link("/ui/undo"))
-
-
-async def visit(shop, path="/ui/scan"):
-    return Screen(shop, await shop.get(path))
-
-
-async def submit(shop, path, **fields):
-    answer = await shop.post(path, **fields)
-    if answer.status == 303:
-        return await visit(shop, answer.headers["location"])
-    return Screen(shop, answer)
-
-
-async def on_hand(shop, sku="MUG", location="main"):
-    return (await shop.client.level(sku, location)).on_hand
 
 
 async def test_delivery_is_one_command_and_keeps_its_settings(shop):

@@ -5,11 +5,9 @@ from __future__ import annotations
 import csv
 import re
 from datetime import UTC, datetime, timedelta
-from html import unescape
-from urllib.parse import urlencode
 
 import pytest
-from asgi_caller import Caller
+from support.web.tab import Tab
 
 from distinv import InventoryStore, LiveStock, calls
 from distinv.api.stock_copy import StockCopy
@@ -32,33 +30,22 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-class Visitor:
-    """Opens views and submits forms, and returns the text of the resulting page."""
+class Visitor(Tab):
+    """Waits for the page's copy of the stock before each request."""
 
     def __init__(self, client, stock, app):
+        super().__init__(app)
         self.client = client
         self._stock = stock
-        self._call = Caller(app)
 
-    async def read(self, path, **headers):
+    async def open(self, path, method="GET", **request):
         await self._stock.catch_up()
-        return self._text_of(await self._call("GET", path, **headers))
-
-    async def submit(self, path, **form):
-        await self._stock.catch_up()
-        response = await self._call("POST", path, body=urlencode(form).encode())
-        if response.status == 303:
-            return await self.read(response.headers["location"])
-        return self._text_of(response)
+        self.cookies.clear()
+        return await super().open(path, method, **request)
 
     async def mugs(self):
         level = await self.client.level("MUG")
         return level.on_hand - level.shortfall
-
-    def _text_of(self, response):
-        self.etag = response.headers.get("etag")
-        self.html = response.body.decode()
-        return " ".join(unescape(re.sub("(?s)<.*?>", " ", self.html)).split())
 
 
 @pytest.fixture
@@ -76,12 +63,12 @@ async def page(distinv_cluster):
 
 @pytest.mark.parametrize("path", ["/", MUG, "/ui/orders?location=main", "/ui/claims?sku=MUG"])
 async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
-    assert "verkauft, aber nicht in den Büchern" in await page.read(path, accept_language="de")
-    text = await page.read(path)
+    assert "verkauft, aber nicht in den Büchern" in await page.open(path, accept_language="de")
+    text = await page.open(path)
     assert f"{WORDS}. Enter the missing delivery" in text
     assert "The till" not in text
     await page.client.receive({"MUG": 5})
-    text = await page.read(path, if_none_match=page.etag)
+    text = await page.open(path, if_none_match=page.response.headers["etag"])
     assert text
     assert WORDS not in text
 
@@ -100,29 +87,29 @@ async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch,
         return level(copy, sku, location)
 
     monkeypatch.setattr(StockCopy, "level", noting_level)
-    assert WORDS in await page.read(path)
+    assert WORDS in await page.open(path)
     assert skus[-1] not in read_skus
 
 
 async def test_shortfall_and_claim_are_one_figure(page):
     await page.client.backorder({"MUG": 1}, reference="distinv-till:back:7")
-    assert f"{HEADING} main 0 0 6" in await page.read(MUG)
-    assert "MUG Sold out 0 0 6 0" in await page.read("/?location=main")
-    assert (await page.read("/ui/download?table=stock")).endswith('"main",6')
-    assert "MUG main All movements 5 MUG main distinv-till:back:7" in await page.read("/ui/claims")
+    assert f"{HEADING} main 0 0 6" in await page.open(MUG)
+    assert "MUG Sold out 0 0 6 0" in await page.open("/?location=main")
+    assert (await page.open("/ui/download?table=stock")).endswith('"main",6')
+    assert "MUG main All movements 5 MUG main distinv-till:back:7" in await page.open("/ui/claims")
 
 
 async def test_feed_shows_the_units_that_moved(page):
-    assert f"Sold · front-1 MUG −7 {HEADING}: 5" in await page.read("/")
+    assert f"Sold · front-1 MUG −7 {HEADING}: 5" in await page.open("/")
     await page.client.put_location("back")
     await page.client.receive({"MUG": 4}, location="back")
     await page.client.transfer({"MUG": 4}, source="back", destination="main")
-    assert "back → main MUG 4" in await page.read("/")
+    assert "back → main MUG 4" in await page.open("/")
 
 
 async def test_history_offers_no_undo_of_a_shortfall_entry(page):
     await page.client.receive({"MUG": 1})
-    text = await page.read("/ui/history")
+    text = await page.open("/ui/history")
     assert f"{HEADING} missing units added" in text
     assert f"{HEADING} settled" in text
     assert (text.count("Undo…"), text.count("Return…")) == (2, 1)
@@ -130,41 +117,41 @@ async def test_history_offers_no_undo_of_a_shortfall_entry(page):
 
 @pytest.mark.parametrize("dated_by", ["booking", "event"])
 async def test_report_has_the_whole_sale(page, dated_by):
-    await page.read(f"/ui/download?table=report&dated_by={dated_by}")
+    await page.open(f"/ui/download?table=report&dated_by={dated_by}")
     (row,) = csv.DictReader(page.html.splitlines())
     assert abs(int(row["Sold"])) == 7
 
 
 @pytest.mark.parametrize("action", ["receive", "adjust"])
 async def test_booking_and_its_undo_say_how_the_shortfall_changed(page, action):
-    text = await page.submit(MUG, action=action, direction="add", quantity="8")
+    text = await page.post(MUG, action=action, direction="add", quantity="8")
     assert "Booked: +8." in text
     assert f"MUG: this settles 5 {WORDS}." in text
-    assert "MUG · main +8" in await page.read("/ui/booking?seq=4")
-    assert f"MUG: 5 more {WORDS}." in await page.submit("/ui/undo?seq=4")
+    assert "MUG · main +8" in await page.open("/ui/booking?seq=4")
+    assert f"MUG: 5 more {WORDS}." in await page.post("/ui/undo?seq=4")
     assert await page.mugs() == -5
-    await page.submit("/ui/scan", do="again 4", kind="delivery", location="main")
+    await page.post("/ui/scan", do="again 4", kind="delivery", location="main")
     assert re.search(r'name="quantity\.\w+"[^>]* value="8"', page.html)
 
 
 async def test_short_sale_can_be_returned_and_undone(page):
     sale = f"/ui/booking?seq={SALE_SEQ}"
-    assert "Booking front-1" in await page.read(sale)
-    assert "Booked: +3." in await page.submit(sale, **{"quantity.0": "3"})
-    assert "3 taken back, 4 left 7" in await page.read(sale)
-    assert "Left to return: MUG: 4." in await page.submit(sale, **{"quantity.0": "5"})
-    assert "this settles 2" in await page.submit(f"/ui/undo?seq={SALE_SEQ}")
+    assert "Booking front-1" in await page.open(sale)
+    assert "Booked: +3." in await page.post(sale, **{"quantity.0": "3"})
+    assert "3 taken back, 4 left 7" in await page.open(sale)
+    assert "Left to return: MUG: 4." in await page.post(sale, **{"quantity.0": "5"})
+    assert "this settles 2" in await page.post(f"/ui/undo?seq={SALE_SEQ}")
     assert await page.mugs() == 2
 
 
 async def test_forms_remain_requests(page):
-    text = await page.submit(MUG, action="adjust", quantity="1")
+    text = await page.post(MUG, action="adjust", quantity="1")
     assert f"(1 needed, 0 available). Some of these goods are {WORDS}" in text
     line = {"sku.1": "MUG", "quantity.1": "1"}
-    text = await page.submit("/ui/scan", do="book", kind="sale", location="main", key="a", **line)
+    text = await page.post("/ui/scan", do="book", kind="sale", location="main", key="a", **line)
     assert "Not booked" in text
     assert await page.mugs() == -5
-    assert "The unit can change only" in await page.read("/ui/edit-item?sku=MUG")
+    assert "The unit can change only" in await page.open("/ui/edit-item?sku=MUG")
 
 
 async def test_stocktake_expects_a_negative_quantity(page):
@@ -172,19 +159,19 @@ async def test_stocktake_expects_a_negative_quantity(page):
     await page.client.backorder({"BAG": 1}, reference="distinv-till:back:7")
     await page.client.open_count()
     for since in "", "2020-01-01T00:00":
-        text = await page.read(f"{COUNT}&show=uncounted&since={since}")
+        text = await page.open(f"{COUNT}&show=uncounted&since={since}")
         assert f"BAG {HEADING} 0 None found MUG {HEADING} −5" in text
-    assert '"main",-5,' in await page.read("/ui/download?table=stocktake&id=1&show=uncounted")
-    assert f"{HEADING} −5 3 +8" in await page.submit(COUNT, action="scan", code="MUG", total="3")
-    assert "−5 2 +7" in await page.submit(f"{COUNT}&sku=MUG", action="take-back", difference="8")
-    assert "Booked: +7." in await page.submit(COUNT, action="apply")
+    assert '"main",-5,' in await page.open("/ui/download?table=stocktake&id=1&show=uncounted")
+    assert f"{HEADING} −5 3 +8" in await page.post(COUNT, action="scan", code="MUG", total="3")
+    assert "−5 2 +7" in await page.post(f"{COUNT}&sku=MUG", action="take-back", difference="8")
+    assert "Booked: +7." in await page.post(COUNT, action="apply")
     assert await page.mugs() == 2
 
 
 @pytest.mark.slow
 async def test_count_sheet_with_a_negative_quantity_can_be_filled_in(page, tmp_path):
     count = await page.client.open_count()
-    await page.read("/ui/download?table=stocktake&id=1&show=uncounted")
+    await page.open("/ui/download?table=stocktake&id=1&show=uncounted")
     path = tmp_path / "sheet.csv"
     path.write_text(page.html.rstrip() + "3\n", "utf-8")
     await page.client.import_file(path, kind="count", count=count)
@@ -201,7 +188,7 @@ async def test_undone_count_that_changes_only_the_shortfall_is_not_called_unchan
     count = await page.client.set_on_hand("MUG", 0, force=True, reason="count")
     earlier = datetime.now(UTC) - timedelta(hours=1)
     await page.client.purchase({"MUG": 1}, happened=True, occurred_at=earlier)
-    text = await page.submit(f"/ui/undo?seq={count.seq}")
+    text = await page.post(f"/ui/undo?seq={count.seq}")
     assert f"6 more {WORDS}" in text
     assert "stays as counted" not in text
 
@@ -210,14 +197,14 @@ async def test_order_at_a_short_level_may_lack_its_goods(page):
     orders = "/ui/orders?location=main"
     await page.client.receive({"MUG": 8})
     order = await page.client.reserve({"MUG": 3}, commit=True)
-    assert "Goods are there" in await page.read(orders)
+    assert "Goods are there" in await page.open(orders)
     await page.client.purchase({"MUG": 2}, happened=True)
-    assert "Goods may be missing" in await page.read(orders, if_none_match=page.etag)
-    assert "The cancelled units first settle" in await page.read("/ui/order?id=1&cancel=1")
-    assert "Some of these goods" in await page.submit(MUG, action="adjust", quantity="1")
-    assert "Booked: −3." in await page.submit(
-        "/ui/order?id=1", action="ship", version=order.version
+    assert "Goods may be missing" in await page.open(
+        orders, if_none_match=page.response.headers["etag"]
     )
+    assert "The cancelled units first settle" in await page.open("/ui/order?id=1&cancel=1")
+    assert "Some of these goods" in await page.post(MUG, action="adjust", quantity="1")
+    assert "Booked: −3." in await page.post("/ui/order?id=1", action="ship", version=order.version)
 
 
 def test_chart_goes_below_zero_even_if_the_levels_are_older_than_the_entries():

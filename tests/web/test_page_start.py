@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import anyio
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
 
 from distinv import LiveStock
 from distinv.testing import MemoryCluster, jumping_clock

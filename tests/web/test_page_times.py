@@ -7,16 +7,21 @@ from unittest.mock import Mock
 
 import anyio
 import pytest
-from test_page import COUNT, anyio_backend, shop  # noqa: F401
-from test_page_scanning import on_hand, submit, visit
+from support.web.asgi_shop import COUNT, on_hand
+from support.web.scan_screen import submit, visit
 
 from distinv.api.history.commands import commands_in
 from distinv.inventory.state import reading
+from distinv.testing import jumping_clock
 from distinv.web.page import queued, queued_counts, returns
 from distinv.web.page.visit import Visit
 
-# ruff: noqa: F811
 pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
 
 
 async def stamp(shop):

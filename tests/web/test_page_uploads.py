@@ -6,86 +6,27 @@ import csv
 import html
 import io
 import re
-from urllib.parse import urlencode
 
 import anyio
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_shop import KEY, running_page
+from support.web.forms import multipart
+from support.web.tab import Tab
 
-from distinv import LiveStock, new_key
-from distinv.credentials import make_claims, write_credential
 from distinv.errors import OutcomeUnknown
 from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web import bodies, make_app
+from distinv.web import bodies
 from distinv.web.page import downloads, upload_store
 from distinv.web.page.multipart import FormParser
 from distinv.web.problems import RequestError
-from distinv.wire.keyring import make_credential
 
-pytestmark = pytest.mark.anyio
-
-KEY = new_key()
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("no_saved_layouts")]
 
 
 @pytest.fixture
 def anyio_backend():
     return jumping_clock("asyncio")
-
-
-@pytest.fixture(autouse=True)
-def no_saved_layouts(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-
-
-def multipart(content: bytes, name="stock.csv", kind="set") -> bytes:
-    part = '--EDGE\r\nContent-Disposition: form-data; name="{}"{}\r\n\r\n'
-    start = part.format("kind", "") + f"{kind}\r\n" + part.format("file", f'; filename="{name}"')
-    return start.encode() + content + b"\r\n--EDGE--\r\n"
-
-
-class Browser:
-    """Keeps cookies, follows redirects and submits the forms of the current page."""
-
-    def __init__(self, app, **headers):
-        self.call, self.cookies = Caller(app, **headers), {}
-
-    async def open(self, path, method="GET", **request):
-        cookie = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        self.response = await self.call(method, path, cookie=cookie, **request)
-        if cookie := self.response.headers.get("set-cookie"):
-            self.cookies.update([cookie.partition(";")[0].split("=", 1)])
-        if self.response.status == 303:
-            return await self.open(self.response.headers["location"])
-        self.path, self.html = path, self.response.body.decode()
-        self.text = " ".join(html.unescape(re.sub("<.*?>", " ", self.html, flags=re.S)).split())
-        return self.text
-
-    async def upload(self, content, kind="set", name="stock.csv"):
-        body = multipart(content.encode(), name, kind)
-        media = "multipart/form-data; boundary=EDGE"
-        return await self.open("/ui/files", "POST", body=body, content_type=media)
-
-    def form(self, button, **fields):
-        """Return a function that submits the form with this button, as often as it is called."""
-        (form,) = [each for each in self.html.split("<form")[1:] if f">{button}</button>" in each]
-        form = form.partition("</form>")[0]
-        sent = dict(re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', form))
-        sent |= re.findall(f'name="(\\w+)" value="(\\w+)">{button}<', form)
-        path = html.unescape(re.search('action="(.*?)"', form)[1])
-        return lambda: self.open(path, "POST", body=urlencode(sent | fields).encode())
-
-    async def press(self, button, **fields):
-        return await self.form(button, **fields)()
-
-    def choice(self, label):
-        """Return the field of the radio button whose label contains this text."""
-        pattern = rf'name="(answer-\d+)" value="(\d+)">\s*<span>[^<]*{label}'
-        return dict([re.search(pattern, html.unescape(self.html)).groups()])
-
-    async def sign_in(self, name, *rights):
-        credential = write_credential(make_credential(KEY, make_claims(name, rights)))
-        await self.open("/ui/sign-in", "POST", body=urlencode({"credential": credential}).encode())
 
 
 @pytest.fixture
@@ -104,16 +45,16 @@ async def client(cluster):
 
 @pytest.fixture
 async def app(cluster, client):
-    async with LiveStock(client) as stock:
-        app = make_app(client, open_client=lambda key: cluster.client(None, key=key), stock=stock)
-        async with app.router.lifespan_context(app):
-            await stock.wait()
-            yield app
+    async with running_page(client, open_client=lambda key: cluster.client(None, key=key)) as (
+        app,
+        _,
+    ):
+        yield app
 
 
 @pytest.fixture
 def browser(app):
-    return Browser(app)
+    return Tab(app)
 
 
 @pytest.mark.slow
@@ -123,14 +64,14 @@ async def test_a_stock_list_is_previewed_booked_once_and_undone(browser, client)
     for shown in "<b>März.csv", "<i>Price Guessed 4.50 · 12.00", "New items VASE", "main 5 9 +4":
         assert shown in text
     assert await client.available("MUG") == 5
-    book = browser.form("Book the file")
+    book = browser.button("Book the file")
     async with anyio.create_task_group() as double_click:
         double_click.start_soon(book)
         double_click.start_soon(book)
     await client.ship({"MUG": 2})
     assert "Booked: 2 lines." in await book()
     assert await client.available("MUG") == 7
-    undo = browser.form("Undo")
+    undo = browser.button("Undo")
     assert "Undone. The new items are kept." in await undo()
     assert "Undone." in await book()
     assert "Undone." in await undo()
@@ -164,7 +105,7 @@ async def test_a_repeated_delivery_is_booked_again_only_on_request(browser, clie
 @pytest.mark.slow
 async def test_undo_of_a_completed_booking_keeps_the_earlier_part(app, client, monkeypatch):
     monkeypatch.setattr(batches, "BATCH_ROWS", 1)
-    browser, content = Browser(app), "sku,quantity\nMUG,3\nMUG,20\n"
+    browser, content = Tab(app), "sku,quantity\nMUG,3\nMUG,20\n"
     await browser.upload(content, "receive")
     with monkeypatch.context() as patch:
         every = batches.BatchImport.batches
@@ -185,7 +126,7 @@ async def test_undo_of_a_repeated_order_file_keeps_the_first_upload(browser, cli
     content = "order,sku,quantity\nA1,MUG,1\nA2,VASE,1\n"
     await browser.upload(content, "orders")
     await browser.press("Book the valid lines")
-    undo_first = browser.form("Undo")
+    undo_first = browser.button("Undo")
     await client.put_item("VASE")
     await client.receive({"VASE": 3})
     await browser.upload(content, "orders")
@@ -201,7 +142,7 @@ async def test_file_with_only_new_cancellations_can_be_booked_and_undone(browser
     content = "order,sku,quantity,status\nA1,MUG,1,cancelled\n"
     assert "The stock will not change" in await browser.upload(content, "orders")
     assert "The cancelled orders were recorded" in await browser.press("Book the file")
-    undo = browser.form("Undo")
+    undo = browser.button("Undo")
     assert "There is nothing to book" in await browser.upload(content, "orders")
     assert "reinstated" in await browser.upload(content.replace("cancelled", "paid"), "orders")
     await undo()
@@ -209,7 +150,7 @@ async def test_file_with_only_new_cancellations_can_be_booked_and_undone(browser
 
 
 async def test_rejected_requests_are_explained_in_german(app, monkeypatch):
-    browser = Browser(app, accept_language="de")
+    browser = Tab(app, accept_language="de")
     for path in "/ui/files", "/ui/scan":
         assert "Ungültige Formulardaten" in await browser.open(path, "POST", body=b"code=%ff")
     monkeypatch.setattr(bodies, "FILE_TIMEOUT_S", 0)
@@ -218,7 +159,7 @@ async def test_rejected_requests_are_explained_in_german(app, monkeypatch):
 
 async def test_a_location_in_a_translated_answer_is_escaped_once(app, client):
     await client.put_location("R&D")
-    browser = Browser(app, accept_language="de")
+    browser = Tab(app, accept_language="de")
     text = await browser.upload("sku,on_hand,R&D\nMUG,9,2\n")
     assert "(R&D)" in text
     assert "&amp;" not in text
@@ -234,7 +175,7 @@ async def test_a_location_in_a_translated_answer_is_escaped_once(app, client):
 async def test_questions_are_answered_on_the_page(
     app, client, language, question, answer, update, book
 ):
-    browser = Browser(app, accept_language=language)
+    browser = Tab(app, accept_language=language)
     assert question in await browser.upload('sku,on_hand\nMUG,"1,250"\n')
     assert "decimal=" not in browser.text
     assert question in await browser.press(update, **{"answer-0": "99"})
@@ -268,7 +209,7 @@ async def book_change(browser, units, role=None):
     if role:
         await browser.press("Read with these columns", **{"column-1": role})
     assert "Columns Code SKU Qty Quantity" in await browser.press("Book the file")
-    return browser.form("Undo")
+    return browser.button("Undo")
 
 
 async def proposed_role(browser):
@@ -279,7 +220,7 @@ async def proposed_role(browser):
 
 @pytest.mark.slow
 async def test_credentials_have_their_own_layouts_and_share_those_of_0_4(app, tmp_path):
-    office, clerk = Browser(app), Browser(app)
+    office, clerk = Tab(app), Tab(app)
     await office.sign_in("office", "read", "count")
     await clerk.sign_in("clerk", "read", "count")
     await book_change(office, 2, "subtract")
@@ -354,7 +295,7 @@ async def test_decimal_mark_is_not_reused_for_standard_headings(browser):
 
 async def test_an_outdated_preview_cannot_be_booked(browser, client):
     await browser.upload("sku,quantity\nMUG,2\n", "receive")
-    book = browser.form("Book the file")
+    book = browser.button("Book the file")
     await browser.press("Read again", kind="adjust")
     assert "Not booked Stock changes" in await book()
     assert await client.available("MUG") == 5
@@ -362,7 +303,7 @@ async def test_an_outdated_preview_cannot_be_booked(browser, client):
 
 @pytest.mark.slow
 async def test_rejected_lines_can_be_downloaded_corrected_and_uploaded(app, client):
-    browser = Browser(app, accept_language="de")
+    browser = Tab(app, accept_language="de")
     content = 'sku,quantity,note\nMUG,2,\nMUGG,3,"a,""b""\nc,d"\n'
     assert "3 Unbekannter Artikel" in await browser.upload(content, "receive")
     await browser.press("Gültige Zeilen buchen")
@@ -383,7 +324,7 @@ async def test_an_interrupted_booking_continues_without_repeating(browser, clien
         raise OutcomeUnknown
 
     await browser.upload("sku,on_hand\nMUG,9\n")
-    discard = browser.form("Discard")
+    discard = browser.button("Discard")
     with monkeypatch.context() as patch:
         patch.setattr(batches.BatchImport, "_complete", lose_the_reply)
         assert "The booking was interrupted" in await browser.press("Book the file")
@@ -408,7 +349,7 @@ async def test_an_upload_belongs_to_one_browser_and_credential(app, browser):
     assert "Choose what the file contains." in await browser.upload("sku,on_hand\nMUG,1\n")
     await browser.upload("sku,quantity\nMUG,1\n", "receive")
     assert "Undo" not in await browser.press("Book the file")
-    path, colleague = browser.path, Browser(app)
+    path, colleague = browser.path, Tab(app)
     await colleague.sign_in("ann", "read", "receive")
     await browser.sign_in("bob", "read")
     for other in browser, colleague:
@@ -435,7 +376,7 @@ async def test_uploads_are_limited_in_number_size_and_age(app, browser, monkeypa
     for name in "abc":
         await browser.upload("sku,on_hand\nMUG,1\n", name=f"{name}.csv")
     assert re.findall(r"\w\.csv", await browser.open("/ui/files")) == ["c.csv", "b.csv"]
-    other = Browser(app)
+    other = Tab(app)
     assert "Too many files are waiting" in await other.upload("sku,on_hand\nMUG,1\n")
     with monkeypatch.context() as later:
         later.setattr(upload_store, "PREVIEW_AGE_S", -1)
@@ -471,7 +412,7 @@ async def test_a_download_is_filtered_and_keeps_text_as_text(
     await client.put_item("00417", name='=1+1;"x",', unit="kg", scale=3)
     await client.receive({"00417": 1125})
     await anyio.sleep(0.3)  # Let the stock copy catch up in virtual time.
-    browser = Browser(app, accept_language=language)
+    browser = Tab(app, accept_language=language)
     await browser.open("/?q=0041")
     await browser.open(html.unescape(re.search(r'"(/ui/download.*?)"', browser.html)[1]))
     assert browser.html.startswith("\ufeff")

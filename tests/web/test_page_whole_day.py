@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 from anyio.from_thread import start_blocking_portal
 from axe_playwright_python.sync_playwright import Axe
-from browser_shop import IN_BROWSER, launch
 from playwright.sync_api import expect, sync_playwright
+from support.web.browser_shop import IN_BROWSER, launch
 
 from distinv import Change, sync
 from distinv.testing.processes import ServerProcesses

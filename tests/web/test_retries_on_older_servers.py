@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-import test_page
-from test_page import COUNT
+from support.web.asgi_shop import COUNT
 
 from distinv import OutcomeUnknown, VersionMismatch
 from distinv.client.backend import ClientBackend
@@ -12,7 +11,6 @@ from distinv.inventory.protocol.commands import Command
 from distinv.testing import jumping_clock
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from pathlib import Path
 import anyio
 import httpx
 import pytest
-from served import served
+from support.web.served import served
 
 from distinv import InventoryStore, calls
 from distinv.api.watching import parse_token

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import anyio
 import httpx
 import pytest
-from asgi_caller import Caller
 from support.file_cluster import FileCluster, running
+from support.web.asgi_caller import Caller
 
 from distinv import new_key
 from distinv._util import clock

@@ -14,9 +14,9 @@ import anyio
 import httpx
 import pytest
 import trustme
-from asgi_caller import Caller
-from every_operation import every_request
-from served import read_to_end, served
+from support.web.asgi_caller import Caller
+from support.web.every_operation import every_request
+from support.web.served import read_to_end, served
 
 from distinv import InventoryClient, LiveStock, errors, new_key
 from distinv.credentials import make_claims, write_credential

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from asgi_caller import Caller
-from every_operation import every_request, last_seq
+from support.web.asgi_caller import Caller
+from support.web.every_operation import every_request, last_seq
 
 from distinv.web import app, bodies, make_app
 

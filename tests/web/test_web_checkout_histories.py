@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import anyio
 import pytest
-from asgi_caller import Caller
 from support.order_histories import RandomShop
 from support.parcel_histories import ParcelHistory
 from support.sweeps import sweep
+from support.web.asgi_caller import Caller
 
 from distinv import InsufficientStock, Line, OutcomeUnknown, ReservationClosed, StaleVersion
 from distinv.api.backend import backend_of

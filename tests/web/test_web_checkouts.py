@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 import anyio
 import pytest
-from asgi_caller import Caller
-from every_operation import last_seq
+from support.web.asgi_caller import Caller
+from support.web.every_operation import last_seq
 
 from distinv import Checkout, NoLeader, OutcomeUnknown, new_key
 from distinv.api import paging

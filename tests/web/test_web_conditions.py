@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import anyio
 import pytest
-from asgi_caller import Caller
-from every_operation import every_request, last_seq
+from support.web.asgi_caller import Caller
+from support.web.every_operation import every_request, last_seq
 
 from distinv import InventoryClient, LiveStock
 from distinv.testing import MemoryCluster, jumping_clock

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from asgi_caller import Caller
-from every_operation import every_request
 from jsonschema_rs import Draft202012Validator
+from support.web.asgi_caller import Caller
+from support.web.every_operation import every_request
 
 from distinv import errors, new_key
 from distinv.credentials import make_claims

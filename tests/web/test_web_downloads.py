@@ -4,8 +4,7 @@ import tempfile
 
 import anyio
 import pytest
-import test_page
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
 
 from distinv.api.backend import backend_of
 from distinv.files.export import export_file
@@ -14,7 +13,6 @@ from distinv.testing import jumping_clock
 from distinv.web.downloads import DOWNLOADS_MAX
 
 pytestmark = pytest.mark.anyio
-shop = test_page.shop
 
 
 @pytest.fixture(params=["asyncio", "trio"])

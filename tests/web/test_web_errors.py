@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
 
 from distinv import InventoryClient
 from distinv.credentials import make_claims, write_credential

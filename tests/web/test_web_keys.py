@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import anyio
 import pytest
-from asgi_caller import Caller
+from support.web.asgi_caller import Caller
 
 from distinv import LiveStock, new_key
 from distinv.credentials import make_claims, write_credential

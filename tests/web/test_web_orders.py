@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 import anyio
 import pytest
-from asgi_caller import Caller
-from every_operation import last_seq
+from support.web.asgi_caller import Caller
+from support.web.every_operation import last_seq
 
 from distinv import new_key
 from distinv.credentials import make_claims, write_credential

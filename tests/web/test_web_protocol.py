@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import anyio
 import pytest
-from every_operation import last_seq
-from served import read_to_end, served, statuses
+from support.web.every_operation import last_seq
+from support.web.served import read_to_end, served, statuses
 
 from distinv.web import protocol
 

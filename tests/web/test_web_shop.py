@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from asgi_caller import Caller
 from starlette.applications import Starlette
 from starlette.routing import Mount
+from support.web.asgi_caller import Caller
 
 pytestmark = pytest.mark.anyio
 

@@ -6,6 +6,17 @@ from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from urllib.parse import urlencode
 
+MULTIPART = "multipart/form-data; boundary=EDGE"
+
+
+def multipart(content, name="stock.csv", kind="set", **header):
+    """Return the body of the upload form."""
+    start = "--EDGE\r\nContent-Disposition: form-data; name="
+    fields = {"kind": kind, **header}
+    body = "".join(f'{start}"{key}"\r\n\r\n{value}\r\n' for key, value in fields.items())
+    body += f'{start}"file"; filename="{name}"\r\n\r\n'
+    return body.encode() + content + b"\r\n--EDGE--\r\n"
+
 
 @dataclass
 class Form:
@@ -24,12 +35,9 @@ class Form:
         if self.method == "get":
             return await browser.open(f"{self.address.partition('?')[0]}?{urlencode(fields)}")
         if file is None:
-            return await browser.open(self.address, "POST", body=urlencode(fields).encode())
-        start = "--EDGE\r\nContent-Disposition: form-data; name="
-        body = "".join(f'{start}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
-        body += f'{start}"file"; filename="file.csv"\r\n\r\n{file}\r\n--EDGE--\r\n'
-        media = "multipart/form-data; boundary=EDGE"
-        return await browser.open(self.address, "POST", body=body.encode(), content_type=media)
+            return await browser.post(self.address, **fields)
+        body = multipart(file.encode(), **fields)
+        return await browser.open(self.address, "POST", body=body, content_type=MULTIPART)
 
 
 class _FormReader(HTMLParser):

@@ -15,7 +15,6 @@ from urllib.parse import urlsplit
 import pytest
 from anyio.from_thread import start_blocking_portal
 from playwright.sync_api import expect, sync_playwright
-from served import served
 from starlette.responses import Response
 
 from distinv import LiveStock, new_key
@@ -27,6 +26,7 @@ from distinv.sync.client import borrow
 from distinv.testing import MemoryCluster
 from distinv.web import make_app
 from distinv.wire.keyring import make_credential
+from support.web.served import served
 
 FULL_BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
 # The headless shell has no window to draw, which makes it much faster.
@@ -172,7 +172,9 @@ class Clerk(Phone):
         expect(self.page.locator("#booked")).to_contain_text(notice)
 
 
-class Shop:
+class BrowserShop:
+    """A cluster whose page is served over HTTP to phones in Chromium."""
+
     def __init__(self, browser, portal):
         self.phones = {}
         self.skipped_us = 0
@@ -282,7 +284,7 @@ def chromium():
 def open_shop(browser):
     with ExitStack() as stack:
         portal = stack.enter_context(start_blocking_portal())
-        shop = Shop(browser, portal)
+        shop = BrowserShop(browser, portal)
         stack.enter_context(portal.wrap_async_context_manager(shop.running()))
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         calendar_us = driver.calendar_us

@@ -1,0 +1,1 @@
+"""Shared code for the tests of the HTTP API and the live page."""
