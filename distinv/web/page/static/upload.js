@@ -12,6 +12,10 @@ addEventListener("pageshow", () => (byId("working").hidden = true));
 function requireNewPreview({ currentTarget: section }) {
   const outdated = "#decision [value=book] ~ button, #questions button";
   for (const button of document.querySelectorAll(outdated)) button.disabled = true;
+  // Submitting the other form would drop this form's changes.
+  for (const control of document.querySelectorAll(":is(#columns, #upload-header) :is(input, select, button)")) {
+    control.disabled = !section.contains(control);
+  }
   section.querySelector("button").classList.remove("plain");
 }
 byId("columns")?.addEventListener("change", requireNewPreview);
