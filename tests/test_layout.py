@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from graphlib import TopologicalSorter
@@ -271,3 +272,32 @@ def test_no_cycles_between_packages() -> None:
         own = package_of(module_of(path))
         packages.add(own, *{*map(package_of, modules_in(imports_of(path)))} - {own})
     packages.prepare()  # Raises CycleError, which lists the cycle.
+
+
+def imported_test_files(path: Path) -> list[str]:
+    # Parsing every file would take seconds, so skip those that only define tests.
+    if not re.search(r"test_(?<!def test_)(?<!\wtest_)", path.read_text("utf-8")):
+        return []
+    return [name for name in imports_of(path) if ".test_" in f".{name}"]
+
+
+@pytest.mark.slow
+def test_no_file_imports_from_a_test_file() -> None:
+    tests = Path(__file__).parent
+    importing = [path for path in sorted(tests.rglob("*.py")) if imported_test_files(path)]
+    assert importing == [], "move the shared code to tests/support/"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import test_page",
+        "from test_page import shop",
+        "from tests.web import (\n    test_page,\n)",
+        "def test_it():\n    from web.test_page import shop",
+    ],
+)
+def test_import_of_a_test_file_is_found_in_any_form(source: str, tmp_path: Path) -> None:
+    path = tmp_path / "module.py"
+    path.write_text(source)
+    assert imported_test_files(path)
