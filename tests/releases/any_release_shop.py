@@ -49,6 +49,14 @@ async def report(client, dated_by, since=None, until=None):
     return read_report(Path("report.csv"))
 
 
+async def begin_report(client, until):
+    """Send the queries that a report sends before it reads the history."""
+    from distinv.api.backend import backend_of
+    from distinv.files.export.report import StockReport
+
+    await StockReport(None, until, by_location=False)._fix_period(backend_of(client), until)
+
+
 def read_report(path):
     """Return the figures other than 0, by SKU and heading."""
     figures = {}

@@ -227,6 +227,37 @@ async def test_old_report_never_moves_a_shortfall_to_the_end_of_the_archive(clie
     assert (await old("report", "booking", since))["C"]["count_difference"] == 6
 
 
+@since_protocol(6)
+@pytest.mark.parametrize("is_applied_later", [False, True])
+async def test_old_report_never_subtracts_a_counted_sale_twice(client, old, is_applied_later):
+    sold_at = (await client.ship({"B": 1})).at
+    stocktake = await client.open_count()
+    await client.record_count(stocktake, {"A": 4})
+    if not is_applied_later:
+        await client.apply_count(stocktake.id)
+    await client.ship({"B": 1}, happened=True, occurred_at=sold_at)
+    assert (await old("report", "event", sold_at.isoformat()))["B"]["closing"] == 10
+
+    await client.ship({"A": 2}, happened=True, occurred_at=sold_at)
+    if is_applied_later:
+        await client.apply_count(stocktake.id)
+    until = (await client.ship({"B": 1})).at.isoformat()
+    await client.set_on_hand("A", 4, force=True, reason="count")
+    for since in (None, sold_at.isoformat()):
+        assert (await old("report", "booking", since, until))["A"]["closing"] == 10
+        refusal = await old("report", "event", since, until)
+        assert "use distinv 0.8" in refusal
+        assert refusal.startswith("Rejected")
+
+
+@since_protocol(7)
+async def test_old_watch_resumes_during_a_report(client, old):
+    count = await client.set_on_hand("A", 6, force=True, reason="count")
+    sale = await client.ship({"A": 9}, happened=True)
+    assert await old("begin_report", count.seq) is None
+    assert await old("changes", count.seq, sale.seq) == await changes(client, count.seq, sale.seq)
+
+
 @since_protocol(7)
 async def test_old_reports_equal_new_ones_once_nothing_is_short(client, old, tmp_path):
     await send_random_commands(client, 400)

@@ -1,8 +1,9 @@
 """Refuses the reports by event date that a client before protocol 8 would get wrong.
 
 That client treats an open shortfall as a part of the level's last count or overwrite, or else of
-its stock at the end of the archive. A short sale today would thus change a past month. No
-translation avoids that, because the client's watches show every kind of entry that a report dates.
+its stock at the end of the archive. A short sale today would thus change a past month. It also
+applies the five-minute rule to exact times, and so may subtract a sale that a count contains.
+No translation avoids that, because the client's watches read the same entries and times.
 
 The client computes the report itself, so the server recognizes it by its queries:
 
@@ -15,6 +16,7 @@ The client computes the report itself, so the server recognizes it by its querie
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Collection, Iterable
 
@@ -22,8 +24,9 @@ from attrs import Factory, define
 from msgspec.structs import replace
 
 from distinv.entry import NodeId
-from distinv.errors import VersionMismatch
+from distinv.errors import StoreDamaged, VersionMismatch
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
+from distinv.inventory.protocol.outcomes import CountRow
 from distinv.inventory.protocol.queries import (
     Failure,
     History,
@@ -36,24 +39,28 @@ from distinv.inventory.protocol.queries import (
     Query,
     QueryResult,
 )
-from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.protocol.rules import GRACE_US, LIMITS
 from distinv.inventory.protocol.without_shortfalls import may_be_new
 from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.state.ledger_table import HistoryPosition
 from distinv.inventory.state.tables import Tables
 
 _REFUSAL = (
-    "some goods are or were sold, but not in the books, and this client could put them into the "
-    "wrong period; report by booking date, or use distinv 0.8 or later"
+    "this client could put movements that were booked with `happened` into the wrong period; "
+    "report by booking date, or use distinv 0.8 or later"
 )
 _NO_LEVELS = LevelListQuery("\U0010fffd", None, None, None, 1)
 _ALL_LEVELS = LevelListQuery("", None, None, None, LIMITS.page_rows)
 _FIRST_TIME = Moment(0, is_time=True)
 _FIRST_SEQ = Moment(0, is_time=False)
-_CLIENTS_MAX = 1_000
+_CLIENTS_MAX = 100
 _BOUNDS_MAX = 16
 _COST_MAX = 50_000
 """The number of ledger lines after which the search gives up, because it blocks the server."""
 _STEP_COST = 100
+_OVERWRITE_KINDS = bytes([Kind.SET_ON_HAND, Kind.RECORD_COUNT, Kind.APPLY_COUNT])
+_may_overwrite = re.compile(b"[" + re.escape(_OVERWRITE_KINDS) + b"]\x94").search
+"""Finds such a kind and the start of its metadata, without decoding the row."""
 
 
 @define
@@ -62,10 +69,34 @@ class _Report:
 
     bounds: deque[int] = Factory(lambda: deque(maxlen=_BOUNDS_MAX))
     """The last seqs before the start and the end of the period."""
-    last_safe_seq: int | None = None
-    """The end of a period that would be wrong if the client read on, as it does by event date."""
-    starts_at_archive: bool = False
-    """Whether the report is by event date, and cannot read the oldest history."""
+    positions: deque[HistoryPosition] = Factory(lambda: deque(maxlen=_BOUNDS_MAX))
+    """Where the report's pages start. A read from elsewhere belongs to another call."""
+    by_event_after: HistoryPosition | None = None
+    """Only a report by event date reads beyond this position. None if nothing would show that."""
+    may_be_wrong: bool = False
+    """Whether the report must be refused if it is by event date."""
+    overwritten_us: dict[LevelKey, int] = Factory(dict)
+    """When each level's latest count or overwrite so far was entered."""
+
+    def follow(self, row: HistoryRow, *, starts_at_archive: bool) -> None:
+        if not _may_overwrite(row.body) and not may_be_new(row.body):
+            return
+        try:
+            effects = decode_effects(row.seq, row.body)
+        except StoreDamaged:
+            return  # The client reports the damage.
+        for level in _overwritten_levels(effects) | _recorded_levels(effects):
+            self.overwritten_us[level] = row.time_us
+        for effect in effects:
+            exact_us = effect.about.occurred if effect.is_exact else None
+            for line in effect.lines:
+                overwritten_us = self.overwritten_us.get((line.sku, line.location))
+                if overwritten_us is None:
+                    continue
+                if starts_at_archive and (line.shortfall or effect.kind == Kind.SHORTFALL):
+                    self.may_be_wrong = True
+                if type(exact_us) is int and row.time_us - GRACE_US < exact_us < overwritten_us:
+                    self.may_be_wrong = True
 
 
 class OlderReports:
@@ -96,31 +127,38 @@ class OlderReports:
         if moment == _FIRST_TIME:
             if _may_misdate(tables, report.bounds):
                 return self._refuse(client, result)
-            report.starts_at_archive = _lacks_oldest_history(tables)
+            report.by_event_after = 0, 0
+            report.positions.append((0, 0))
         elif isinstance(result, PastLevels):
+            seq = result.pins[0].seq
             if moment != _FIRST_SEQ:
-                report.bounds.append(result.pins[0].seq)
-            elif report.bounds and _may_misdate(tables, [report.bounds[-1]]):
-                report.last_safe_seq = report.bounds[-1]
+                report.bounds.append(seq)
+            elif report.bounds:
+                report.by_event_after = report.bounds[-1], 0
+                report.may_be_wrong |= _may_misdate(tables, [report.bounds[-1]])
+            if report.by_event_after is not None:
+                report.positions.append((seq, 0))
         return result
 
     def _on_history(
         self, tables: Tables, client: NodeId, query: HistoryQuery, page: History
     ) -> QueryResult:
         report = self._reports.get(client)
-        if report is None or query.after is None:
+        if report is None or query.after is None or query.after not in report.positions:
             return page
-        if report.starts_at_archive and any(map(_overwrites_short_level, page.rows)):
-            return self._refuse(client, page)
-        if report.last_safe_seq is None or query.limit == 1:  # Any report looks up single commands.
+        if query.limit == 1:  # Any report looks up single commands.
             return page
-        end = report.last_safe_seq, 0
-        if query.after >= end:
-            return self._refuse(client, page)
-        if page.end <= end:
-            return page
-        rows = tuple(row for row in page.rows if (row.seq, row.number) <= end)
-        return replace(page, rows=rows, end=end, end_checksum=tables.ledger.checksum(end))
+        for row in page.rows:
+            report.follow(row, starts_at_archive=_lacks_oldest_history(tables))
+        end = report.by_event_after
+        assert end is not None
+        if report.may_be_wrong and page.end > end:
+            if query.after >= end:
+                return self._refuse(client, page)
+            rows = tuple(row for row in page.rows if (row.seq, row.number) <= end)
+            page = replace(page, rows=rows, end=end, end_checksum=tables.ledger.checksum(end))
+        report.positions.append(page.end)
+        return page
 
     def _refuse(self, client: NodeId, result: QueryResult) -> Failure:
         del self._reports[client]
@@ -158,17 +196,13 @@ def _may_misdate(tables: Tables, bounds: Collection[int]) -> bool:
     return False
 
 
-def _overwrites_short_level(row: HistoryRow) -> bool:
-    if not may_be_new(row.body):
-        return False
-    effects = decode_effects(row.seq, row.body)
-    overwritten = _overwritten_levels(effects)
-    return any(
-        (line.sku, line.location) in overwritten
+def _recorded_levels(effects: Iterable[Effect]) -> set[LevelKey]:
+    return {
+        (line.sku, effect.subject.location)
         for effect in effects
-        for line in effect.lines
-        if line.shortfall or effect.kind == Kind.SHORTFALL
-    )
+        if effect.kind == Kind.RECORD_COUNT and isinstance(effect.subject, CountRow)
+        for line in effect.subject.lines
+    }
 
 
 def _overwritten_levels(effects: Iterable[Effect]) -> set[LevelKey]:
