@@ -208,8 +208,6 @@ def test_election_that_leaves_its_work_to_the_watchdog_is_named(
 def test_discovery_is_named_if_it_leads_to_no_server(later: list[Any], warnings: int) -> None:
     targets = [BROADCAST]
     cluster = PluginCluster(targets=lambda: targets)
-    for server in cluster.servers:
-        server.engine.hints.refresh()
     targets[:] = later
     cluster.run(70 * SECOND)
     assert len(cluster.warnings("discovery")) == warnings

@@ -56,7 +56,7 @@ class Announcer:
         self.announce_at = now
         self.server_list = ServerList(context, client_handler, now)
         self.hints = AddressHints(context, self.server_list)
-        self._discovery_watch = DiscoveryWatch(context)
+        self._discovery_watch = DiscoveryWatch(context, self.server_list)
         self.copies = Copies(context, self.server_list)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
@@ -94,7 +94,7 @@ class Announcer:
         # Also send to the servers named in the log, so that they learn which of our addresses they
         # can reach.
         targets = [*self._targets(), *self._node.announced_addresses()]
-        self._discovery_watch.on_announce(targets, self.hints.addresses.values(), now)
+        self._discovery_watch.on_announce(targets, now)
         targets += [each for each in self.hints.beacon_targets() if each not in targets]
         if self._settings.never_vote and self._node.leader is not None:
             # Only a beacon tells the leader that it must watch this server as a copy.

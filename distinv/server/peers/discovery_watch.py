@@ -6,10 +6,12 @@ either, because all servers may announce themselves to a single one. A warning n
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from distinv._util.throttle import Throttle
+from distinv.entry import NodeId
 from distinv.server.context import Context
+from distinv.server.peers.server_list import ServerList
 from distinv.transport.api import Address
 
 _FRUITLESS_MAX = 8
@@ -17,20 +19,21 @@ _FRUITLESS_MAX = 8
 
 
 class DiscoveryWatch:
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, server_list: ServerList) -> None:
         self._context = context
+        self._server_list = server_list
         self._fruitless = 0
         self._warnings = Throttle(context.timing.alarm_us, 1)
 
     def on_beacon(self) -> None:
         self._fruitless = 0
 
-    def on_announce(self, targets: Sequence[Address], known: Collection[Address], now: int) -> None:
+    def on_announce(self, targets: Sequence[Address], now: int) -> None:
         """Compare the discovery's targets with the known addresses of the other servers."""
         label = self._context.settings.discovery_label
         if label == "static":
             return  # A list is only meant to introduce a server, and may be empty or outdated.
-        if not self._hears_a_voter(now) or any(target in known for target in targets):
+        if not self._hears_a_voter(now) or self._has_a_peer(targets):
             self._fruitless = 0
             return
         self._fruitless += 1
@@ -41,6 +44,10 @@ class DiscoveryWatch:
                 "Check the discovery and the network, or list the servers with --servers",
                 "warning",
             )
+
+    def _has_a_peer(self, targets: Sequence[Address]) -> bool:
+        address_of = self._context.endpoint.address_of
+        return any(address_of(NodeId(info.node)) in targets for info in self._server_list.servers())
 
     def _hears_a_voter(self, now: int) -> bool:
         node = self._context.node
