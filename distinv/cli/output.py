@@ -125,9 +125,10 @@ class JsonLogFormatter(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
-        for name in ("election_ns", "ends_election"):
-            if hasattr(record, name):
-                fields[name] = getattr(record, name)
+        if hasattr(record, "election_ns"):
+            from distinv.core.events import ELECTION_FIELDS  # Only a server loads the core.
+
+            fields |= {name: getattr(record, name) for name in ELECTION_FIELDS}
         if record.exc_info:
             fields["traceback"] = self.formatException(record.exc_info)
         return json.dumps(fields)

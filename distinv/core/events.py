@@ -377,6 +377,22 @@ class LogMessage(_Value, frozen=True):
     """For a step of a traced election, its time according to `time.perf_counter_ns`."""
     ends_election: bool = False
     """Whether this is the step in which the server learns the result of a traced election."""
+    plugin_messages: int = 0
+    """Number of the election plugin's messages and nominations that this step stands for."""
+    vote_messages: int = 0
+    """Number of the campaign's requests and responses that this step stands for."""
+    nominated_by: str = ""
+    """If this server has won in this step: "plugin", "watchdog" or "handover"."""
+
+
+ELECTION_FIELDS = (
+    "election_ns",
+    "ends_election",
+    "plugin_messages",
+    "vote_messages",
+    "nominated_by",
+)
+"""The fields of a `LogMessage` that a step of an election adds to its log record."""
 
 
 class LogRequest(_Value, frozen=True):

@@ -14,7 +14,7 @@ from attrs import frozen
 
 from distinv._util.deprecation import deprecated_aliases, renamed_members
 from distinv._util.exception_reports import report_exception
-from distinv.core.events import LeaderChanged, LogMessage
+from distinv.core.events import ELECTION_FIELDS, LeaderChanged, LogMessage
 from distinv.errors import DistinvError, PluginError
 from distinv.plugins.checks import checked
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
@@ -150,7 +150,7 @@ def _election_fields(event: LogMessage) -> dict[str, object]:
     """Return the attributes that a step of an election adds to its log record."""
     if event.election_ns is None:
         return {}
-    return {"election_ns": event.election_ns, "ends_election": event.ends_election}
+    return {name: getattr(event, name) for name in ELECTION_FIELDS}
 
 
 def _start_observer(name: str, factory: ObserverFactory, context: ObserverContext) -> Observer:

@@ -54,6 +54,8 @@ class Settings:
     """Returns a message for each failure of a plugin that runs outside the engine."""
     trace_clock_ns: Callable[[], int] | None = None
     """The clock for `election_trace.py`, or None if elections are not traced."""
+    is_trace_limited: bool = True
+    """Whether the trace of a long election is cut short, so that it cannot fill a disk."""
     never_vote: bool = False
     """Whether the server must not be promoted automatically. `expect` is then `JOIN_ONLY`."""
     discovery_label: str = "static"

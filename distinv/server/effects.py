@@ -9,6 +9,7 @@ from attrs import define, field
 
 from distinv.core import events
 from distinv.core.leader import Leader
+from distinv.core.node import Node
 from distinv.entry import ClusterId, NodeId
 from distinv.errors import CorruptLog
 from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
@@ -67,8 +68,12 @@ class Effects:
             ),
         }
         clock_ns = context.settings.trace_clock_ns
-        if clock_ns is not None and context.node.uses_plugins:
-            return ElectionTrace(context.node, context.lines, handlers, clock_ns).handlers()
+        if clock_ns is not None and isinstance(context.node, Node):
+            is_limited = context.settings.is_trace_limited
+            trace = ElectionTrace(
+                context.node, context.lines, handlers, clock_ns, is_limited=is_limited
+            )
+            return trace.handlers()
         return handlers
 
     def _multicast(self, effect: events.MulticastMessage, now: int) -> None:

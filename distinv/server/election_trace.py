@@ -4,7 +4,8 @@ The trace only watches the node's effects, so it works with any election plugin 
 decision. A server without a trace runs none of this code.
 
 Lines are logged at the end of a turn, when a peer may already have answered. Each line therefore
-carries the time of its step, by which the logs of the servers on one machine can be merged.
+carries the time of its step, by which the logs of the servers on one machine can be merged. The
+lines also count the messages, so that nobody has to parse their text.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from distinv.core.events import LeaderChanged, LogMessage, Send
-from distinv.core.sequencer import Sequencer
+from distinv.core.node import Node
 from distinv.entry import NodeId
 from distinv.wire.messages import (
     ElectionMessage,
@@ -30,6 +31,10 @@ from distinv.wire.messages import (
 LINES_MAX = 100
 """Number of lines between two changes of the leader. Without a quorum, elections never end."""
 _DESCRIPTION_CHARS_MAX = 80
+_PLUGIN_MESSAGES = (ElectionMessage, NominateHint)
+_VOTE_MESSAGES = (PreVote, PreVoteReply, Prepare, Promise, PrepareRejected)
+_TRACED = frozenset(_PLUGIN_MESSAGES + _VOTE_MESSAGES)
+_NO_MESSAGES = LogMessage("debug", "")
 
 _Handlers = dict[type, Callable[[Any, int], None]]
 
@@ -39,11 +44,16 @@ class ElectionTrace:
 
     def __init__(
         self,
-        node: Sequencer,
+        node: Node,
         lines: list[LogMessage],
         handlers: _Handlers,
         clock_ns: Callable[[], int],
+        *,
+        is_limited: bool = True,
     ) -> None:
+        self._lines_max = LINES_MAX if is_limited else None
+        self._omitted = _NO_MESSAGES
+        """Counts the messages beyond the limit, which the line with the result then reports."""
         self._node = node
         self._lines = lines
         self._handlers = handlers
@@ -69,9 +79,20 @@ class ElectionTrace:
             self._leader = effect.leader
             self._line_count = 0
             if effect.leader is not None:
-                line = self._line(f"knows that {self._node.name_of(effect.leader)} has won")
-                self._lines.append(replace(line, ends_election=True))
+                self._log_result(effect.leader)
+            self._omitted = _NO_MESSAGES
         self._handlers[LeaderChanged](effect, now)
+
+    def _log_result(self, leader: NodeId) -> None:
+        node = self._node
+        line = replace(
+            self._line(f"knows that {node.name_of(leader)} has won"),
+            ends_election=True,
+            plugin_messages=self._omitted.plugin_messages,
+            vote_messages=self._omitted.vote_messages,
+            nominated_by=node.campaigns.nominated_by if leader == node.self_id else "",
+        )
+        self._lines.append(line)
 
     def _on_log_message(self, effect: LogMessage, now: int) -> None:
         """Add the time to the node's own lines, from its suspicion until it has a leader again."""
@@ -80,12 +101,16 @@ class ElectionTrace:
         self._handlers[LogMessage](effect, now)
 
     def _on_send(self, effect: Send, now: int) -> None:
-        if self._line_count < LINES_MAX and (description := self._describe(effect.message)):
-            self._log_send(description, self._node.name_of(effect.to))
+        if type(effect.message) in _TRACED:
+            self._log_send(effect.message, self._node.name_of(effect.to))
         self._handlers[Send](effect, now)
 
-    def _log_send(self, description: str, receiver: str) -> None:
+    def _log_send(self, message: object, receiver: str) -> None:
         """Log a message. One that goes to several servers takes a single line."""
+        if self._line_count == self._lines_max:
+            self._omitted = _counted(self._omitted, message)
+            return
+        description = self._describe(message)
         lines = self._lines
         if lines and lines[-1] is self._last_line and description == self._last_description:
             previous = lines.pop()
@@ -93,10 +118,11 @@ class ElectionTrace:
         else:
             line = self._line(f"sends {description} to {receiver}")
             self._line_count += 1
+        line = _counted(line, message)
         lines.append(line)
         self._last_line = line
         self._last_description = description
-        if self._line_count == LINES_MAX:
+        if self._line_count == self._lines_max:
             lines.append(self._line("omitting further election messages until the leader changes"))
 
     def _log_error(self, error: Exception) -> None:
@@ -128,6 +154,12 @@ class ElectionTrace:
             case PrepareRejected():
                 return f"a refusal of term {message.ballot.term}"
         return ""
+
+
+def _counted(line: LogMessage, message: object) -> LogMessage:
+    if isinstance(message, _PLUGIN_MESSAGES):
+        return replace(line, plugin_messages=line.plugin_messages + 1)
+    return replace(line, vote_messages=line.vote_messages + 1)
 
 
 def describe_body(

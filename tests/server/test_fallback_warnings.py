@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import cProfile
+import pstats
 from collections.abc import Sequence
 from typing import Any
 from unittest.mock import patch
@@ -230,6 +232,16 @@ NETWORKS = {
     "lossy": Faults(loss_percent=10, duplicate_percent=5, delay_us=(100, 3 * MS)),
     "slow": Faults(loss_percent=2, delay_us=(45 * MS, 55 * MS)),
 }
+
+
+def test_ordinary_command_runs_no_code_that_watches_a_fallback() -> None:
+    cluster = PluginCluster()
+    profile = cProfile.Profile()
+    profile.runcall(cluster.write, 3)
+    called = str(list(pstats.Stats(profile).stats))
+    assert "multicaster" in called
+    for name in ("missed_entries", "late_nominations", "discovery_watch", "on_peers_down"):
+        assert name not in called
 
 
 def disturb(cluster: PluginCluster, rounds: int) -> None:

@@ -32,7 +32,7 @@ from distinv.cli.options import (
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.serving.web import require_web
-from distinv.cli.trials.demo_election import read_election
+from distinv.cli.trials.demo_election import read_election, report_election
 from distinv.cli.trials.tracebacks import print_tracebacks, tracebacks_on_error
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, LogUnavailable
 
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from anyio import Event
 
     from distinv.client.client import InventoryClient
+    from distinv.testing.election_report import ElectionReport
     from distinv.testing.log_services import LogService
     from distinv.testing.processes import ServerProcesses, ServerStatus
     from distinv.testing.tracebacks import Tracebacks
@@ -137,6 +138,8 @@ def run(options: argparse.Namespace) -> int:
 async def _run_scenario(
     options: argparse.Namespace, say: Callable[[str], None], tracebacks: Tracebacks
 ) -> int:
+    from attrs import asdict
+
     from distinv.cli.trials import demo_shop
     from distinv.testing.processes import ServerProcesses
 
@@ -170,7 +173,8 @@ async def _run_scenario(
         workload = Workload(servers, Random(options.seed), options.orders, options.timeout)
         await workload.open()
         say(f"placing {options.orders} orders from {workload.callers} concurrent callers")
-        await workload.sell(Killer(servers, options.election, say, service))
+        killer = Killer(servers, options.election, say, service)
+        await workload.sell(killer)
         say("all orders are processed; waiting for every server to catch up")
         statuses = await servers.wait_converged()
         problems = await workload.verify(statuses)
@@ -182,6 +186,7 @@ async def _run_scenario(
             "leader_kills": kills,
             "shared_log": servers.log is not None,
             "election": options.election,
+            "elections": [asdict(election) for election in killer.elections],
             "transport": options.transport or "udp",
             "backend": options.backend,
             "loss": options.loss,
@@ -240,6 +245,7 @@ class Killer:
         self._election = election
         self._service = service
         self._say = say
+        self.elections: list[ElectionReport] = []
 
     async def run(self, near: Event, now: Event, done: Event, till: InventoryClient) -> None:
         """Kill the leader halfway through the orders.
@@ -262,6 +268,8 @@ class Killer:
             successor = await self._servers.leader()
             for line in await read_election(self._servers, self._election, killed_ns):
                 self._say(line)
+            if report := report_election(self._servers, killed_ns):
+                self.elections.append(report)
             self._say(f"{successor.name} has taken over as leader; restarting {leader.name}")
         await leader.start()
 

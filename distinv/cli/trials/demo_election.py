@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
+    from distinv.core.events import LogMessage
+    from distinv.testing.election_report import ElectionReport
     from distinv.testing.processes import ServerProcesses
 
 _LOG_TIMEOUT_S = 3.0
@@ -17,9 +19,7 @@ _STEPS_MAX = 60
 
 class _Step(NamedTuple):
     at_ns: int
-    level: str
-    text: str
-    ends_election: bool
+    line: LogMessage
 
 
 async def read_election(servers: ServerProcesses, election: str, killed_ns: int) -> list[str]:
@@ -38,6 +38,8 @@ async def read_election(servers: ServerProcesses, election: str, killed_ns: int)
         await wait_until(are_logs_complete, _LOG_TIMEOUT_S, "a log is incomplete")
     except ServerFailed:
         notes.append("  steps may be missing, because a server has not logged the result yet")
+    if report := report_election(servers, killed_ns):
+        notes.insert(0, f"election: {report}")
     logs = [server.log for server in servers.running]
     heading = f"the {election} election, from the servers' logs (time since the kill):"
     # Ids are random, so the names do not tell who outranks whom.
@@ -47,8 +49,24 @@ async def read_election(servers: ServerProcesses, election: str, killed_ns: int)
     return [heading, f"  voters by id: {ranking}", *merge_logs(logs, killed_ns), *notes]
 
 
+def report_election(servers: ServerProcesses, killed_ns: int) -> ElectionReport | None:
+    """Add up the first election since `killed_ns`. Return None if no log has its winner."""
+    from distinv.testing.election_report import summarize
+
+    steps = [(step, server) for server in servers.running for step in _steps_in(server.log)]
+    steps.sort(key=lambda found: found[0].at_ns)
+    lines = [(step.line, server) for step, server in steps if step.at_ns >= killed_ns]
+    for position, (line, server) in enumerate(lines):
+        if line.nominated_by:
+            before = [earlier for earlier, _ in lines[:position]]
+            # A server's result counts the messages that it has omitted from a long log.
+            results = [later for later, _ in lines[position:] if later.ends_election]
+            return summarize(server.name, line, before + results)
+    return None
+
+
 def _has_result(log: str, killed_ns: int) -> bool:
-    return any(step.ends_election and step.at_ns >= killed_ns for step in _steps_in(log))
+    return any(step.line.ends_election and step.at_ns >= killed_ns for step in _steps_in(log))
 
 
 def merge_logs(logs: Iterable[str], killed_ns: int) -> list[str]:
@@ -56,9 +74,9 @@ def merge_logs(logs: Iterable[str], killed_ns: int) -> list[str]:
     steps = [step for log in logs for step in _steps_in(log) if step.at_ns >= killed_ns]
     steps.sort(key=lambda step: step.at_ns)
     # The result is logged above debug level. Messages that were sent after it decided nothing.
-    while steps and steps[-1].level == "debug":
+    while steps and steps[-1].line.level == "debug":
         steps.pop()
-    lines = [f"  {(step.at_ns - killed_ns) / 1e6:6.1f} ms  {step.text}" for step in steps]
+    lines = [f"  {(step.at_ns - killed_ns) / 1e6:6.1f} ms  {step.line.text}" for step in steps]
     if len(lines) > _STEPS_MAX:
         kept = _STEPS_MAX // 2
         lines[kept:-kept] = [f"  ... {len(lines) - _STEPS_MAX} more"]
@@ -66,12 +84,14 @@ def merge_logs(logs: Iterable[str], killed_ns: int) -> list[str]:
 
 
 def _steps_in(log: str) -> Iterator[_Step]:
+    from distinv.core.events import ELECTION_FIELDS, LogMessage
+
     for line in log.splitlines():
         try:
             record = json.loads(line)
         except ValueError:
             continue  # The line is incomplete, or a plugin has printed it.
         if isinstance(record, dict) and "election_ns" in record:
-            yield _Step(
-                record["election_ns"], record["level"], record["message"], record["ends_election"]
-            )
+            fields = {name: record[name] for name in ELECTION_FIELDS if name in record}
+            message = LogMessage(record["level"], record["message"], **fields)
+            yield _Step(record["election_ns"], message)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from distinv.cli.options import Commands, add_json, any_path, count
+from distinv.cli.options import Commands, add_json, any_path, count, probability
 from distinv.cli.output import say
 from distinv.cli.trials.tracebacks import tracebacks_on_error
 from distinv.errors import ConfigError
@@ -84,8 +84,28 @@ def add_to(commands: Commands) -> None:
         type=_window,
         help="time range to draw, in seconds (default: a range with a leader change)",
     )
+    _add_comparison(parser)
     add_json(parser)
     parser.set_defaults(run=run)
+
+
+def _add_comparison(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("comparing elections")
+    group.add_argument(
+        "--compare",
+        metavar="NAME,NAME",
+        help="crash the leader under each of these elections, such as bully,ring, and print a "
+        "table of messages and durations; --diagram plots it, and --seeds defaults to 0:20",
+    )
+    group.add_argument(
+        "--sizes", metavar="N,N", type=_numbers, help="numbers of voters (default: 3,5,7)"
+    )
+    group.add_argument(
+        "--losses",
+        metavar="P,P",
+        type=_probabilities,
+        help="probabilities of dropping a datagram (default: 0,0.05,0.2)",
+    )
 
 
 def run(options: argparse.Namespace) -> int:
@@ -96,6 +116,12 @@ def run(options: argparse.Namespace) -> int:
 def _run(options: argparse.Namespace) -> int:
     from distinv.testing.simulator.injected_bugs import CANARY
 
+    if options.compare is not None:
+        from distinv.cli.trials.compare import run_comparison
+
+        return run_comparison(options)
+    if options.sizes is not None or options.losses is not None:
+        raise ConfigError("--sizes and --losses require --compare")
     if options.schedule == "list":
         return _list_schedules()
     injected_bug = CANARY if options.canary else options.inject_bug
@@ -196,6 +222,10 @@ def _window(text: str) -> tuple[int, int]:
     if not 0 <= since_us < until_us:
         raise argparse.ArgumentTypeError("FROM must be at least 0 and less than TO")
     return since_us, until_us
+
+
+def _probabilities(text: str) -> tuple[float, ...]:
+    return tuple(map(probability, text.split(",")))
 
 
 def _numbers(text: str) -> tuple[int, ...]:

@@ -160,6 +160,8 @@ class Scenario:
         if not self._awaited.may_time_out:
             self.world.note("schedule", self._awaited.what)
         self._awaited = next(self._script, None)
+        if self.world.recording is not None:
+            self.world.recording.observe()  # The script may have crashed a server.
 
     # --- waiting ------------------------------------------------------------------------------
 

@@ -809,4 +809,39 @@ def copy_lost(stage: Scenario) -> Script:
     yield Heal(tuple(stage.servers))
 
 
+_PLAIN = (
+    *("election=bully", "all_vote=True", "names=unique", "starts_us=1000", "keep=1000"),
+    *("loss=0", "duplicate=0", "latency_us=200", "delay_us=20", "payload_bytes=1200"),
+    *("reaction_us=60", "sync_us=500", "skew_us=0", "rate_ppm=0"),
+    *("clients=1", "callers=1", "think_us=2000000", "cancel=0"),
+    *("sealed=False", "archiving=False", "drills=False", "namesake=none"),
+)
+"""A nearly idle cluster on a good network. The seed varies only ids, delays and the workload."""
+
+
+@_schedule("leader-crash", servers=5, settings=_PLAIN)
+def leader_crash(stage: Scenario) -> Script:
+    """The leader crashes, and nothing else goes wrong.
+
+    The run reports the elections from the crash on, because the first one belongs to the setup.
+    """
+    stage.assume(len(stage.servers) >= 3, "there are at least three servers")
+    yield from stage.wait_for_leader()
+    yield stage.sleep(200 * MS + stage.random.randrange(stage.world.timing.heartbeat_us))
+
+    def all_follow() -> bool:
+        leader = stage.leader
+        if leader is None:
+            return False
+        return all(stage.node(voter).leader == leader.node_id for voter in stage.voters(leader))
+
+    yield stage.until("all voters follow the leader", all_follow)
+    assert stage.leader is not None
+    stage.world.elections.reports.clear()
+    stage.leader.crash()
+    yield stage.eventually("a new leader serves", lambda: stage.leader)
+    yield stage.sleep(stage.world.timing.heartbeat_us)
+    yield Heal(tuple(stage.servers))
+
+
 deprecated_aliases(__name__, {"HONEST_US": "CLOCK_ERROR_MAX_US"})

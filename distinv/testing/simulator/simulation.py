@@ -23,6 +23,7 @@ from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
 from distinv.plugins.manager import plugins_with
+from distinv.testing.election_report import ElectionReport
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.settings import LATER_SEEDS
@@ -92,6 +93,8 @@ class Outcome:
 
     Faults scheduled after the end of the fault phase are not listed here.
     """
+    elections: tuple[ElectionReport, ...] = ()
+    """The messages, the duration and the nominator of each election that a server has won."""
 
     def describe_plan(self) -> list[str]:
         """Return the lines of `Plan.describe`, noting why any fault was not injected."""
@@ -194,6 +197,7 @@ class Simulation:
             lines=tuple(world.lines or ()),
             struck=tuple(self._struck),
             missed=tuple(self._missed()),
+            elections=tuple(world.elections.reports),
         )
 
     def _traceback_for_author(self, error: Exception) -> str:

@@ -26,7 +26,6 @@ from distinv.testing.simulator.checks.model import HistoryPosition, LogModel
 from distinv.testing.simulator.checks.switches import Switches
 from distinv.wire.versions import NEWEST_PROTOCOL
 
-VOTERS_MAX = 5
 _LISTINGS = ("list_items", "list_levels", "list_reservations")
 
 
@@ -74,6 +73,7 @@ class History:
 
         After such a loss, the servers' states are allowed to diverge until the servers stop.
         """
+        self._voters_max = limits.voters_max
         self.model = LogModel(limits)
         self._entries: list[Entry] = []
         self.hashes: list[bytes] = [b""]
@@ -187,7 +187,7 @@ class History:
         voters = decode_voters(entry.payload).voters
         self.switches.on_voters([voter.name for voter in voters])
         count = len(voters)
-        if count % 2 == 0 or count > VOTERS_MAX:
+        if count % 2 == 0 or count > self._voters_max:
             raise SafetyViolation(
                 f"{who} applied entry {entry.index}, which sets an invalid number of voters "
                 f"({count})"

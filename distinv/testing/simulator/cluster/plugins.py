@@ -108,6 +108,8 @@ class ServerPlugins:
             multicast_label=self._labels[1],
             elections=self._elections,
             multicasts=self._multicasts,
+            trace_clock_ns=lambda: server.world.now * 1_000,
+            is_trace_limited=False,
             never_vote=server.never_vote,
         )
 

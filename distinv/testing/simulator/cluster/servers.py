@@ -13,6 +13,7 @@ from random import Random
 
 from attrs import evolve
 
+from distinv.core.events import LogMessage
 from distinv.core.log import Log
 from distinv.election.api import ElectionFactory
 from distinv.entry import (
@@ -653,9 +654,9 @@ class SimServer(Process):
         """Perform the I/O that a turn asks for, unless a trap crashes the server on the way."""
         self.world.copies.observe(self.name, engine)
         for line in turn.lines:
-            self.world.note(self.name, line.text, text=line.level != "debug")
-            if line.error is not None:
-                self._plugins.on_exception(line.error)
+            self._log(engine, line)
+        if engine.node.leader == self.node_id:
+            self.world.elections.on_leading()
         if not self._write_and_send(turn):
             return
         for job in turn.jobs:
@@ -665,6 +666,19 @@ class SimServer(Process):
         for peer, address in turn.probes:
             if self.world.refuses_connection(address):
                 self.after(400, self._refused, peer)
+
+    def _log(self, engine: Engine, line: LogMessage) -> None:
+        world = self.world
+        if line.plugin_messages or line.vote_messages:
+            world.trace(self.name, line.text)  # The digest already covers the datagrams.
+        elif not line.ends_election:
+            world.note(self.name, line.text, text=line.level != "debug")
+        if line.error is not None:
+            self._plugins.on_exception(line.error)
+        if line.election_ns is not None:
+            has_leader = engine.node.leader is not None
+            if report := world.elections.on_step(self.name, line, has_leader=has_leader):
+                world.trace("election", str(report))
 
     def _write_and_send(self, turn: Turn) -> bool:
         """Start a turn's write and send its datagrams. Return False if a trap ends the turn."""

@@ -178,6 +178,8 @@ class PlanSettings(ABC):
     """The servers' names: "unique", "equal", or "changing" at every start."""
     drills: bool = False
     """Whether the recovered cluster is tried with a backlog and with cuts between followers."""
+    all_vote: bool = False
+    """Whether more than five servers may vote. This setting is never chosen at random."""
 
     @property
     @abstractmethod
@@ -231,6 +233,8 @@ class PlanSettings(ABC):
         limits = evolve(base.limits, log_keep_entries=self.keep, snapshot_chunk_bytes=8_000)
         if self.shared_log:
             limits = evolve(limits, snapshot_chunk_bytes=40_000, log_growth_percent=0)
+        if self.all_vote:
+            limits = evolve(limits, voters_max=max(limits.voters_max, self.servers))
         if self.tests_recovery:
             timing = evolve(timing, **REPAIR_TIMING)
         beacon_us = timing.beacon_us * self.idle_us // IDLE_US

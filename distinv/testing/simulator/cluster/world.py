@@ -23,6 +23,7 @@ from distinv.entry import NodeId
 from distinv.testing.simulator.checks.abstentions import Abstentions
 from distinv.testing.simulator.checks.copies import CopyChecks
 from distinv.testing.simulator.checks.history import History
+from distinv.testing.simulator.cluster.elections import Elections
 from distinv.testing.simulator.cluster.settings import (
     EVENTS_MAX,
     EVENTS_PER_CHECK_MS,
@@ -196,6 +197,7 @@ class World(EventQueue):
         self.config = config = plan.make_config()
         self.random = Random(f"world {seed} {plan.stream}")
         self.abstentions = Abstentions()
+        self.elections = Elections()
         self.copies = CopyChecks()
         self.history = History(
             config.limits, shared_log=plan.shared_log, lacks_plugins=plan.lacks_plugins

@@ -8,10 +8,12 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 
+from attrs import asdict
+
 from distinv.errors import ConfigError
 from distinv.testing.simulator.commands.campaign import Variant
 from distinv.testing.simulator.commands.shrink import Shrinker
-from distinv.testing.simulator.pictures.diagram import Picture, draw
+from distinv.testing.simulator.pictures.diagram import draw
 from distinv.testing.simulator.pictures.recording import Recording, Window
 from distinv.testing.simulator.plan import Plan
 from distinv.testing.simulator.simulation import Outcome
@@ -71,7 +73,7 @@ def run_seed(
     picture = None
     if diagram is not None and recording is not None:
         picture = draw(recording, _title(outcome, schedule), window, failed=bool(outcome.failure))
-        _write(diagram, picture)
+        write_svg(diagram, picture.svg)
     if json:
         _print_json(outcome, again)
     else:
@@ -91,9 +93,9 @@ def _title(outcome: Outcome, schedule: str | None) -> str:
     return f"Seed {outcome.seed}{suffix}: {servers}, election {plan.election}"
 
 
-def _write(path: Path, picture: Picture) -> None:
+def write_svg(path: Path, svg: str) -> None:
     try:
-        path.write_text(picture.svg, "utf-8", newline="\n")
+        path.write_text(svg, "utf-8", newline="\n")
     except OSError as error:
         raise ConfigError(f"cannot write {path}: {error.strerror}") from None
 
@@ -126,6 +128,8 @@ def _print(outcome: Outcome, again: str) -> None:
         print(f"plan  {line}")
     for line in outcome.lines:
         print(line)
+    for election in outcome.elections:
+        print(f"election: {election}")
     print(
         f"{outcome.events} events, {outcome.entries} entries, {outcome.commands} commands and "
         f"{outcome.reads} reads checked, {outcome.ballots} leader terms, {len(outcome.struck)} "
@@ -148,5 +152,6 @@ def _print_json(outcome: Outcome, again: str) -> None:
         "plan": outcome.describe_plan(),
         "events": outcome.events,
         "faults_began": list(outcome.struck),
+        "elections": [asdict(election) for election in outcome.elections],
     }
     print(json_module.dumps(report))

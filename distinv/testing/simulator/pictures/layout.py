@@ -68,7 +68,7 @@ class DiagramGeometry:
     bottom: float = 0
 
     def __attrs_post_init__(self) -> None:
-        self.spacing = max(116, 420 // len(self.hosts))
+        self.spacing = max(116, 580 // len(self.hosts))
 
     @property
     def width(self) -> float:

@@ -1,0 +1,94 @@
+"""Compares elections by running the schedule `leader-crash` for several sizes and loss rates."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import product
+from math import ceil
+from statistics import mean, median
+
+from attrs import frozen
+
+from distinv.errors import ConfigError
+from distinv.testing.election_report import ElectionReport
+from distinv.testing.simulator.commands.campaign import Failed, Variant
+
+SIZES = (3, 5, 7)
+LOSSES = (0.0, 0.05, 0.2)
+SEEDS = range(20)
+_VARIANT = Variant(None, "leader-crash")
+_VARIED = ("election", "servers", "loss")
+
+
+@frozen
+class Row:
+    """The failovers of one election at one size and loss rate. Messages are means."""
+
+    election: str
+    voters: int
+    loss: float
+    runs: int
+    plugin_messages: float
+    vote_messages: float
+    median_ms: float
+    p90_ms: float
+    by_watchdog: int
+    """Number of runs in which the core's fallback nominated the leader."""
+
+
+@frozen
+class Comparison:
+    rows: list[Row]
+    failed: list[Failed]
+    """The runs that did not pass, and are not part of any row."""
+
+
+def compare(
+    elections: Sequence[str],
+    sizes: Sequence[int] = SIZES,
+    losses: Sequence[float] = LOSSES,
+    seeds: range = SEEDS,
+    settings: Sequence[str] = (),
+) -> Comparison:
+    """Run each combination with each seed. Raise ConfigError first if one is invalid."""
+    _check(elections, sizes, settings)
+    comparison = Comparison([], [])
+    for voters, loss, election in product(sizes, losses, elections):
+        changes = [f"election={election}", f"servers={voters}", f"loss={loss}", *settings]
+        reports = []
+        for seed in seeds:
+            plain = _VARIANT.draw(seed)
+            outcome = _VARIANT.simulate(seed, plain.changed(changes))
+            if outcome.failure:
+                again = _VARIANT.replay_command(seed, outcome.plan.options_from(plain))
+                comparison.failed.append(Failed(seed, outcome.failure, again))
+            else:
+                reports.append(outcome.elections[0])
+        if reports:
+            comparison.rows.append(_row(election, voters, loss, reports))
+    return comparison
+
+
+def _check(elections: Sequence[str], sizes: Sequence[int], settings: Sequence[str]) -> None:
+    if not sizes or any(size not in SIZES for size in sizes):
+        raise ConfigError("a size must be 3, 5 or 7, because the number of voters is always odd")
+    for setting in settings:
+        if setting.partition("=")[0] in _VARIED:
+            raise ConfigError(f"cannot set {setting}; use --compare, --sizes and --losses instead")
+    for election in elections:
+        _VARIANT.draw(0).changed([f"election={election}", *settings])
+
+
+def _row(election: str, voters: int, loss: float, reports: Sequence[ElectionReport]) -> Row:
+    durations_ms = sorted(report.duration_us / 1_000 for report in reports)
+    return Row(
+        election=election,
+        voters=voters,
+        loss=loss,
+        runs=len(reports),
+        plugin_messages=mean(report.plugin_messages for report in reports),
+        vote_messages=mean(report.vote_messages for report in reports),
+        median_ms=median(durations_ms),
+        p90_ms=durations_ms[ceil(0.9 * len(reports)) - 1],
+        by_watchdog=sum(report.nominated_by == "watchdog" for report in reports),
+    )
