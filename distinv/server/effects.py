@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from attrs import define, field
 
@@ -68,11 +68,10 @@ class Effects:
             ),
         }
         clock_ns = context.settings.trace_clock_ns
-        if clock_ns is not None and isinstance(context.node, Node):
+        if clock_ns is not None and context.node.uses_plugins:
+            node = cast("Node", context.node)
             is_limited = context.settings.is_trace_limited
-            trace = ElectionTrace(
-                context.node, context.lines, handlers, clock_ns, is_limited=is_limited
-            )
+            trace = ElectionTrace(node, context.lines, handlers, clock_ns, is_limited=is_limited)
             return trace.handlers()
         return handlers
 
