@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, Log, outcome
+from support.inventory.archiving import last_command
 from support.random_commands import OPENING, RandomCommands
 from support.sweeps import sweep
 
@@ -103,7 +104,7 @@ def test_restore_until_gives_the_earlier_state_of_an_archived_store(
         history = History(seed, machine)
         for _ in range(150):
             history.step()
-        record = machine.last_record(machine.seq - 5)
+        record = last_command(machine, machine.seq - 5)
         assert record is not None
         history.log.now_us += 7 * DAY_US
         history.log.append()

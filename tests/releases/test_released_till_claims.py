@@ -13,7 +13,7 @@ import pytest
 from released import RELEASES, extract
 from released_till_shop import CASES
 from support.polling import eventually
-from support.till_shop import DAY, Killed, Shop
+from support.till_shop import DAY, Killed, TillShop
 
 from distinv import Till
 from distinv.testing.processes import ServerProcesses
@@ -38,7 +38,7 @@ def old_files(release, tmp_path_factory):
 
 @pytest.fixture
 def shop(old_files, tmp_path):
-    with closing(Shop(shutil.copytree(old_files, tmp_path / "shop"))) as shop:
+    with closing(TillShop(shutil.copytree(old_files, tmp_path / "shop"))) as shop:
         shop.wait(DAY)
         shop.replace_store(shop.folder / "with-claims")
         yield shop

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from distinv import OrderStatus
 from distinv.model import datetime_of
-from support.inventory.archiving import archive_up_to
+from support.inventory.archiving import archive_up_to, last_command
 
 
 class Clock:
@@ -22,7 +22,7 @@ class Clock:
 def archive(store, clock, seq=None):
     """Let a month pass, and archive the commands up to `seq`, or all of them."""
     clock.minutes += 30 * 24 * 60
-    if record := store.machine.last_record(seq or store.seq):
+    if record := last_command(store.machine, seq or store.seq):
         archive_up_to(store, record.seq)
 
 

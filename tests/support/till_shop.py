@@ -6,16 +6,15 @@ import shutil
 
 from msgspec.structs import replace
 
-from distinv import InventoryStore, OutcomeUnknown, Unavailable, VersionMismatch, calls
+from distinv import InventoryStore, OutcomeUnknown, Unavailable, VersionMismatch
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.errors import Refused
-from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.queries import History
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import datetime_of
 from distinv.sync import Till
+from support.inventory.archiving import archive_up_to, last_command
 
 MINUTE = 60
 HOUR = 60 * MINUTE
@@ -119,7 +118,7 @@ class Desk:
         return {each.number: (each.waits_for, dict(each.lines)) for each in self.unbooked()}
 
 
-class Shop:
+class TillShop:
     def __init__(self, folder):
         self.folder = folder
         self.now_us = 1_800_000_000_000_000
@@ -175,9 +174,8 @@ class Shop:
     def archive(self, seq=None):
         """Let the keys expire, and archive the commands up to `seq`, or all of them."""
         self.wait(8 * DAY)
-        if record := self.store.machine.last_record(seq or self.store.seq):
-            operation = Archive(record.seq, fingerprint(record), 0)
-            self.store.execute([calls.Call((operation,), None, print)])
+        if record := last_command(self.store.machine, seq or self.store.seq):
+            archive_up_to(self.store, record.seq)
 
     def new_path(self):
         self.files += 1

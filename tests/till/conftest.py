@@ -3,10 +3,10 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from support.till_shop import Shop
+from support.till_shop import TillShop
 
 
 @pytest.fixture
 def shop(tmp_path):
-    with closing(Shop(tmp_path)) as shop:
+    with closing(TillShop(tmp_path)) as shop:
         yield shop
