@@ -43,10 +43,12 @@ from typing import Any
 
 import anyio
 
-from benchmarks import chain_day, goals, machine, quiet, ratios, report, upgrade
-from benchmarks.figures import show_figures
+from benchmarks.failures import upgrade
+from benchmarks.harness import goals, machine, quiet, ratios, report
+from benchmarks.harness.figures import show_figures
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
+from benchmarks.shop import chain_day
 from distinv.errors import DistinvError
 
 SETTINGS = (
@@ -106,7 +108,7 @@ def show(results: dict[str, Any]) -> None:
 
 def checkout(text: str) -> Path:
     path = Path(text).resolve()
-    for needed in ("distinv/__init__.py", "benchmarks/stores.py", "pyproject.toml"):
+    for needed in ("distinv/__init__.py", "benchmarks/harness/stores.py", "pyproject.toml"):
         if not (path / needed).is_file():
             raise argparse.ArgumentTypeError(
                 f"{text} has no {needed}; expected a checkout of distinv 0.3.0 or later"

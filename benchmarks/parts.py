@@ -6,38 +6,37 @@ import argparse
 from collections.abc import Iterable, Iterator
 from typing import Any, Protocol
 
-from benchmarks import (
+from benchmarks.failures import (
     backlog,
     births,
-    books,
     branch_copy,
-    busy_day,
-    calls,
-    catalog,
     come_back,
-    compare,
     gap,
-    import_cpu,
-    keyed,
-    long_day,
     million,
-    multicast,
-    orders,
-    rates,
     replace,
     rolling,
-    shared_log,
-    sizing,
     slow_disk,
     slow_line,
     switching,
-    till,
-    transports,
     upgrade,
+)
+from benchmarks.shop import books, busy_day, import_cpu, till
+from benchmarks.throughput import (
+    calls,
+    catalog,
+    compare,
+    keyed,
+    long_day,
+    multicast,
+    orders,
+    rates,
+    shared_log,
+    sizing,
+    transports,
     web,
     workers,
 )
-from benchmarks.curves import CURVES
+from benchmarks.throughput.curves import CURVES
 
 
 class Part(Protocol):

@@ -17,8 +17,8 @@ from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
 import anyio
 from attrs import define, field, frozen
 
-from benchmarks.history import History, Order
-from benchmarks.workload import STRIDE
+from benchmarks.harness.history import History, Order
+from benchmarks.harness.workload import STRIDE
 from distinv.errors import DistinvError
 
 Work: TypeAlias = Literal["updates", "linearizable reads"]

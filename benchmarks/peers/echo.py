@@ -17,9 +17,9 @@ from pathlib import Path
 import anyio
 from attrs import define
 
+from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, PeerFailed, Promises, Work, calling
 from benchmarks.peers.programs import HOST, Program, Programs, free_ports, running, until
-from benchmarks.workload import SKUS
 
 RECORD_BYTES = 200
 """Approximate size of a one-line update in distinv's log."""

@@ -15,7 +15,8 @@ from typing import Any
 import anyio.to_thread
 from attrs import define, field
 
-from benchmarks.contexts import entered
+from benchmarks.harness.contexts import entered
+from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, PeerFailed, Promises, Responses, Work, calling
 from benchmarks.peers.programs import (
     HOST,
@@ -27,7 +28,6 @@ from benchmarks.peers.programs import (
     until,
     version_of,
 )
-from benchmarks.workload import SKUS
 
 SOURCE = Path(__file__).with_name("etcdload.go")
 GO_PACKAGES = Path("/usr/share/gocode")

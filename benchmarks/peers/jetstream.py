@@ -9,7 +9,8 @@ from typing import Any
 
 from attrs import define
 
-from benchmarks.history import History, Order
+from benchmarks.harness.history import History, Order
+from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, Promises, Ship, Work, calling
 from benchmarks.peers.programs import (
     HOST,
@@ -22,7 +23,6 @@ from benchmarks.peers.programs import (
     until,
     version_of,
 )
-from benchmarks.workload import SKUS
 
 SETTINGS = """
 server_name: {name}

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from attrs import define
 
-from benchmarks.history import History, Order
-from benchmarks.load import read, stock_up, update
+from benchmarks.harness.history import History, Order
+from benchmarks.harness.load import read, stock_up, update
+from benchmarks.harness.stores import arguments_of, servers_on, store_of
+from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, Promises, Ship, Work, calling
-from benchmarks.stores import arguments_of, servers_on, store_of
-from benchmarks.workload import SKUS
 from distinv import InventoryClient, calls
 from distinv.errors import InsufficientStock
 from distinv.testing.processes import ServerProcess, ServerProcesses

@@ -18,8 +18,9 @@ from typing import Any
 import anyio
 from attrs import astuple, define, frozen
 
-from benchmarks.contexts import entered
-from benchmarks.history import History, Order, building
+from benchmarks.harness.contexts import entered
+from benchmarks.harness.history import History, Order, building
+from benchmarks.harness.workload import PLENTY, SKUS
 from benchmarks.peers.api import PeerFailed, Promises, Ship
 from benchmarks.peers.programs import (
     HOST,
@@ -33,7 +34,6 @@ from benchmarks.peers.programs import (
     until,
     version_of,
 )
-from benchmarks.workload import PLENTY, SKUS
 
 SCHEMA = Path(__file__).with_suffix(".sql")
 DEBIAN = Path("/usr/lib/postgresql")

@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from benchmarks.contexts import entered
+from benchmarks.harness.contexts import entered
+from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, Promises, Work, calling
 from benchmarks.peers.programs import (
     HOST,
@@ -19,7 +20,6 @@ from benchmarks.peers.programs import (
     until,
     version_of,
 )
-from benchmarks.workload import SKUS
 
 WAITAOF_SINCE = (7, 2)
 """First Redis version that can wait for a replica to sync."""

@@ -19,7 +19,7 @@ from typing import Any
 from pysyncobj import SyncObj, SyncObjConf, replicated
 from pysyncobj.journal import FileJournal
 
-from benchmarks.workload import PLENTY, SKUS, STRIDE
+from benchmarks.harness.workload import PLENTY, SKUS, STRIDE
 
 
 class Stock(SyncObj):  # type: ignore[misc]

@@ -13,20 +13,10 @@ import anyio
 import pytest
 
 from benchmarks import __main__ as benchmarks
-from benchmarks import (
-    gap,
-    goals,
-    load,
-    long_day,
-    rates,
-    rolling,
-    sizing,
-    switching,
-    till,
-    till_requests,
-    transports,
-    web,
-)
+from benchmarks.failures import gap, rolling, switching
+from benchmarks.harness import goals, load
+from benchmarks.shop import till, till_requests
+from benchmarks.throughput import long_day, rates, sizing, transports, web
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.sampled
@@ -41,7 +31,7 @@ def short_waits(quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch)
     """Shorten warm-ups and pauses, since these tests do not check performance."""
     monkeypatch.setattr(rates, "ServerProcesses", partial(ServerProcesses, program=quick_program))
     monkeypatch.setattr(load, "run_round", partial(load.run_round, warm_up_s=0.05))
-    monkeypatch.chdir(ROOT)  # The servers must be able to import benchmarks.short_log.
+    monkeypatch.chdir(ROOT)  # The servers must be able to import benchmarks.harness.short_log.
     for module, pause in (
         (gap, "QUIET_S"),
         (load, "WARM_UP_S"),

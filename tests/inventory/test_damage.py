@@ -7,8 +7,8 @@ from random import Random
 import pytest
 from support.inventory.tampering import tamper
 
-from benchmarks.damaged_files import damage
-from benchmarks.damaged_store import LIMITS, Shop, append, run
+from benchmarks.failures.damaged_files import damage
+from benchmarks.failures.damaged_store import LIMITS, Shop, append, run
 from distinv import InventoryStore, StoreDamaged, calls
 from distinv.api import query_builders as queries
 from distinv.api.calls import Call
@@ -170,7 +170,7 @@ def test_store_of_schema_5_is_checked_by_its_digest(tmp_path):
 @pytest.mark.slow
 def test_conversion_to_schema_6_survives_sales_and_restarts(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.inventory.database.scrub._CONVERT_BYTES", 4_000)
-    monkeypatch.setattr("benchmarks.damaged_store.NEWEST_PROTOCOL", 3)
+    monkeypatch.setattr("benchmarks.failures.damaged_store.NEWEST_PROTOCOL", 3)
     shop, path, random, starts = Shop(20), tmp_path / "store", Random(1), 0
     path.write_bytes(shop.data)
     while True:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.damaged_files import PAGE_BYTES, READERS, answer, make_files, measure
+from benchmarks.failures.damaged_files import PAGE_BYTES, READERS, answer, make_files, measure
 from distinv import InventoryStore, StorageError
 from distinv.cli.main import main
 from distinv.inventory.database.file_checksum import verify_checksum, write_checksum

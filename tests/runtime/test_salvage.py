@@ -14,8 +14,8 @@ from support.file_cluster import FileCluster, running
 from support.inventory.tampering import tamper
 from support.polling import eventually
 
-from benchmarks.damaged_files import damage
-from benchmarks.damaged_store import Shop, append, run
+from benchmarks.failures.damaged_files import damage
+from benchmarks.failures.damaged_store import Shop, append, run
 from distinv import InventoryStore, calls, errors
 from distinv.cli.main import main
 from distinv.inventory.apply.machine import StateMachine

@@ -17,7 +17,7 @@ from repair_kit import (
 )
 from virtual_cluster import shown, status
 
-from benchmarks.damaged_store import append
+from benchmarks.failures.damaged_store import append
 from distinv.api import calls, query_builders
 from distinv.client.status import store_problems
 from distinv.config import SECOND

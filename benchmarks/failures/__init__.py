@@ -1,0 +1,1 @@
+"""Benchmarks of crashes, restarts, damage and slow lines."""
