@@ -14,6 +14,7 @@ NEVER = (
     *("distinv.core", "distinv.server", "distinv.runtime", "distinv.sharedlog", "distinv.storage"),
     *("distinv.election", "distinv.multicast", "distinv.files", "distinv.testing", "distinv.cli"),
     *("distinv.inventory.apply", "distinv.inventory.database", "distinv.inventory.state"),
+    "distinv.inventory.ledger",
     *("distinv.partitions", "sqlite3"),
 )
 NOT_ON_IMPORT = (

@@ -207,7 +207,7 @@ def test_model_and_errors_do_not_load_the_layout_indirectly() -> None:
     assert "distinv.layout" not in loaded
 
 
-RAW_MODULES = "protocol.history protocol.queries protocol.compatibility apply state database"
+RAW_MODULES = "protocol.history protocol.queries protocol.compatibility apply state ledger database"
 RAW_QUERIES = ("history", "command_at", "past_stock", "latest_counts")
 
 

@@ -22,7 +22,7 @@ from distinv.cli.main import main
 from distinv.cli.serving.stopping import stop_signals
 from distinv.errors import ConfigError
 from distinv.files.export.writing import replacing
-from distinv.runtime.keyring_file import _KeyringFile
+from distinv.runtime.data_dir.keyring_file import _KeyringFile
 from distinv.runtime.maintenance.recovery import recover
 from distinv.testing.processes import ServerProcesses
 from distinv.web.temporary import temporary_path

@@ -22,7 +22,7 @@ from distinv._util.times import (
 )
 from distinv.cli.main import main
 from distinv.credentials import make_claims
-from distinv.inventory.state.moments import check_not_a_date
+from distinv.inventory.ledger.moments import check_not_a_date
 from distinv.inventory.state.numbering import SkippedRange
 
 BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"

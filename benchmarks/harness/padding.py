@@ -19,7 +19,7 @@ from distinv import Limits
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
-from distinv.inventory.state.ledger_index import (
+from distinv.inventory.ledger.ledger_index import (
     FIRST_TIER_BITS,
     SHARDS,
     TIER_BITS,

@@ -21,7 +21,7 @@ from distinv.entry import EntryKind, NodeId, VoterSet, decode_voters
 from distinv.errors import CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory, sync_file
-from distinv.runtime.applied import APPLIED_FILE, applied_index
+from distinv.runtime.data_dir.applied_file import APPLIED_FILE, applied_index
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.server.context import Settings
 from distinv.server.peers.affiliation import Affiliation

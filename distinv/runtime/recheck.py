@@ -26,11 +26,11 @@ from distinv.inventory.database.contents import Database
 from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy
-from distinv.runtime import kept_stores
+from distinv.runtime.data_dir import kept_stores
+from distinv.runtime.data_dir.uncompared_stores import UncomparedStore
 from distinv.runtime.journal_repair import can_repair_journal
 from distinv.runtime.resources import Plan
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
-from distinv.runtime.uncompared_stores import UncomparedStore
 from distinv.runtime.workers import Workers
 from distinv.server.engine import Engine
 from distinv.server.store.snapshot_sender import SnapshotSource

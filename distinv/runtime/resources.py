@@ -25,19 +25,19 @@ from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
-from distinv.runtime import archive, own_files
-from distinv.runtime.affiliation_file import (
+from distinv.runtime.data_dir import old_data, own_files
+from distinv.runtime.data_dir.affiliation_file import (
     affiliation_in_archives,
     read_affiliation,
     save_affiliation,
 )
-from distinv.runtime.applied import AppliedFile, Mark, read_mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, Mark, read_mark
+from distinv.runtime.data_dir.keyring_file import open_keyring
+from distinv.runtime.data_dir.startup_check import hash_at, open_store
 from distinv.runtime.journal_repair import repair_journal
-from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.maintenance.recovery import check_not_interrupted
 from distinv.runtime.observers import ObserverGroup
-from distinv.runtime.reconcile import hash_at, open_store
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
@@ -210,7 +210,7 @@ async def _open_damaged(plan: Plan, journal: Journal, damage: CorruptLog) -> Res
         recovered=storage.recover(),
         machine=snapshots.stand_in(),
         snapshots=snapshots,
-        remembered=archive.remembered(plan.data_dir),
+        remembered=old_data.remembered(plan.data_dir),
         keyring=keyring,
         lost_journal=lost,
         affiliation=saved or affiliation_in_archives(plan.data_dir),
@@ -232,8 +232,8 @@ class _LockingStandIn(MemoryStorage):
 
 async def _open_on(plan: Plan, storage: Storage) -> Resources:
     inline = bool(getattr(storage, "in_memory", False))
-    if not inline and archive.is_unfinished(plan.data_dir):
-        await anyio.to_thread.run_sync(archive.finish, plan.data_dir, _plugin_files(plan, storage))
+    if not inline and old_data.is_unfinished(plan.data_dir):
+        await anyio.to_thread.run_sync(old_data.finish, plan.data_dir, _plugin_files(plan, storage))
         plan.observer_group.log("finished archiving the previous data")
     recovered = storage.recover() if inline else await anyio.to_thread.run_sync(storage.recover)
     # Check again, because a recovery may have started before we took the lock.
@@ -265,8 +265,8 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         machine.abandon()
         raise
     settings = plan.settings
-    settings.put_back_us = archive.put_back_us(plan.data_dir)
-    lost_journal_us = archive.lost_journal_us(plan.data_dir)
+    settings.put_back_us = old_data.put_back_us(plan.data_dir)
+    lost_journal_us = old_data.lost_journal_us(plan.data_dir)
     settings.journal_damage_us = max(settings.journal_damage_us, lost_journal_us)
     return Resources(
         storage,
@@ -274,7 +274,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         recovered=recovered,
         machine=machine,
         snapshots=snapshots,
-        remembered=archive.remembered(plan.data_dir),
+        remembered=old_data.remembered(plan.data_dir),
         keyring=keyring,
         damage=damage,
         applied=applied,
@@ -343,7 +343,7 @@ async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReas
 def _archive(plan: Plan, storage: Storage, reason: ResetReason, affiliation: Affiliation) -> None:
     # The affiliation must be durable before the log that also names the cluster is gone.
     save_affiliation(plan.data_dir, affiliation)
-    archive.set_aside(plan.data_dir, reason, _plugin_files(plan, storage))
+    old_data.set_aside(plan.data_dir, reason, _plugin_files(plan, storage))
 
 
 def _plugin_files(plan: Plan, storage: Storage) -> list[Path]:

@@ -34,11 +34,11 @@ from distinv.inventory.database.snapshot import (
     install_snapshot,
     verify_snapshot,
 )
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.state.horizon import Horizon
-from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.runtime import kept_stores
-from distinv.runtime.own_files import OUTGOING_SNAPSHOT
+from distinv.runtime.data_dir import kept_stores
+from distinv.runtime.data_dir.own_files import OUTGOING_SNAPSHOT
 from distinv.server.context import Stores
 from distinv.server.engine import Engine
 from distinv.server.store.snapshot_fetch import NoRoom

@@ -28,8 +28,8 @@ from distinv.discovery.static import StaticDiscovery
 from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.runtime.data_dir.membership_files import MembershipFiles, RunInThread
 from distinv.runtime.maintenance.ownership import inherit_owner
-from distinv.runtime.membership_files import MembershipFiles, RunInThread
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
 from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.backend import Backend

@@ -23,7 +23,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
-from distinv.runtime.reconcile import open_store
+from distinv.runtime.data_dir.startup_check import open_store
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context, Settings

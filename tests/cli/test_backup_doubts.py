@@ -17,9 +17,9 @@ from support.polling import eventually
 from distinv import InventoryStore
 from distinv.cli.main import main
 from distinv.errors import UnknownItem
+from distinv.runtime.data_dir.up_to_date_file import UP_TO_DATE_FILE, UpToDateFile, up_to_date_at_us
 from distinv.runtime.maintenance import doubts
 from distinv.runtime.maintenance.restore import restore
-from distinv.runtime.up_to_date import UP_TO_DATE_FILE, UpToDateFile, up_to_date_at_us
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.anyio

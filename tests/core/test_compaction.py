@@ -155,7 +155,7 @@ def test_restarted_server_promises_at_least_the_ballot_of_its_snapshot() -> None
     follower.crash()
     assert follower.durable_promise < base.position.ballot == ballot
     follower.storage.recover()
-    # `runtime/reconcile.py` does the same when it finds such a store.
+    # `runtime/data_dir/startup_check.py` does the same when it finds such a store.
     follower.storage.commit([base])
     follower.storage.crash()
     follower.stored = base.position.index

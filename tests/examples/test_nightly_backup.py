@@ -15,8 +15,8 @@ import yaml
 
 from distinv import InventoryStore
 from distinv.cli.main import make_parser
+from distinv.runtime.data_dir.up_to_date_file import UpToDateFile
 from distinv.runtime.maintenance.restore import restore
-from distinv.runtime.up_to_date import UpToDateFile
 
 FOLDER = Path(__file__).parents[2] / "examples" / "deploy" / "backup"
 

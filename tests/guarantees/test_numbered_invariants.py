@@ -180,7 +180,7 @@ distinv/inventory/database/table.py
  3. The rows up to `Summary.last` have checksums.
     inventory/test_table_conversion.py::test_rows_up_to_the_last_converted_one_are_checked
 
-distinv/inventory/state/inheritance_index.py
+distinv/inventory/ledger/inheritance_index.py
  1. Every reversal in the indexed range is listed under its references.
     inventory/test_inheritance_index.py::test_random_histories_list_every_reversal
  2. A crash loses no entry.

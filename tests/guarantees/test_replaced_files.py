@@ -16,11 +16,11 @@ from distinv.cli.cluster.keys import write_secret
 from distinv.entry import NodeId
 from distinv.inventory.database.file import replace_store
 from distinv.layout import Layout
-from distinv.runtime.abstention_file import ABSTENTION_FILE, save_abstention
-from distinv.runtime.addresses_file import ADDRESSES_FILE, SavedAddresses, save_addresses
-from distinv.runtime.affiliation_file import AFFILIATION_FILE, save_affiliation
-from distinv.runtime.copies_file import COPIES_FILE, save_copies
-from distinv.runtime.keyring_file import KEYRING_FILE, open_keyring
+from distinv.runtime.data_dir.addresses_file import ADDRESSES_FILE, SavedAddresses, save_addresses
+from distinv.runtime.data_dir.affiliation_file import AFFILIATION_FILE, save_affiliation
+from distinv.runtime.data_dir.copies_file import COPIES_FILE, save_copies
+from distinv.runtime.data_dir.keyring_file import KEYRING_FILE, open_keyring
+from distinv.runtime.data_dir.never_vote_file import ABSTENTION_FILE, save_abstention
 from distinv.server.peers.affiliation import Affiliation
 from distinv.wire.keyring import make_box
 from distinv.wire.messages import CopyRecords

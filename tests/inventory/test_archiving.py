@@ -31,11 +31,11 @@ from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.credentials import make_claims
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.protocol.commands import Archive, Command, LineRow, Ship
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.horizon import NEVER
-from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits

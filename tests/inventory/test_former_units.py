@@ -8,8 +8,8 @@ import pytest
 from history_kit import History
 
 from distinv import calls
+from distinv.inventory.ledger.ledger_units import former_item
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state.ledger_units import former_item
 
 CHANGES = [calls.delete_item("OIL"), *[calls.put_item("OIL", scale=scale) for scale in (1, 2, 3)]]
 

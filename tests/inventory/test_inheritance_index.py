@@ -13,8 +13,8 @@ from distinv import InventoryStore, calls
 from distinv.api import query_builders
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.ledger import inheritance_index, ledger_references
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state import inheritance_index, ledger_references
 from distinv.runtime.maintenance.rewind import rewind
 
 

@@ -11,9 +11,9 @@ from distinv import calls
 from distinv.config import SECOND, Limits
 from distinv.inventory.apply import count_search, landmarks, timeline
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.ledger import landmark_index, ledger_index, ledger_table
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state import landmark_index, ledger_index, ledger_table
 
 
 @pytest.fixture

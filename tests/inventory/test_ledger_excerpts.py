@@ -6,8 +6,8 @@ from unittest.mock import patch
 import pytest
 
 from distinv import InventoryStore, Limits, calls
-from distinv.inventory.state import ledger_blocks, ledger_lines, ledger_table
-from distinv.inventory.state.ledger_cache import SizedCache
+from distinv.inventory.ledger import ledger_blocks, ledger_lines, ledger_table
+from distinv.inventory.ledger.ledger_cache import SizedCache
 
 
 def catalog(store, size):

@@ -13,11 +13,11 @@ from support.inventory.ledger_breakdowns import booked, ledger, stocked, total, 
 from distinv import CountLine, InventoryStore, calls, to_json
 from distinv.api import query_builders
 from distinv.errors import StoreDamaged
+from distinv.inventory.ledger import ledger_facts, ledger_references
+from distinv.inventory.ledger.ledger_outlines import Outlines
+from distinv.inventory.ledger.ledger_table import LedgerTable
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state import ledger_facts, ledger_references
-from distinv.inventory.state.ledger_outlines import Outlines
-from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 
 

@@ -19,9 +19,10 @@ from distinv.api import query_builders
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import EMPTY_STATE, read_state
 from distinv.inventory.database.schema import add_indexes, open_database
+from distinv.inventory.ledger import ledger_blocks, ledger_index
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import HistoryQuery, encode_query
-from distinv.inventory.state import keys, ledger_blocks, ledger_index
+from distinv.inventory.state import keys
 from distinv.wire.batch import ClusterSettings, SessionCommand
 from distinv.wire.shared_limits import encode_limits
 

@@ -12,9 +12,9 @@ from support.inventory.ledger_breakdowns import booked, ledger, stocked, total, 
 
 from distinv import InvalidLocation, InventoryStore, calls, to_json
 from distinv.api.history.entries import ledger_as_booked
+from distinv.inventory.ledger import ledger_outlines
 from distinv.inventory.protocol import reasons
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state import ledger_outlines
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 
 SHIPPED = {

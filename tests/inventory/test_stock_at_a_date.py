@@ -21,9 +21,9 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
+from distinv.inventory.ledger.ledger_index import next_sampled
 from distinv.inventory.protocol import queries
-from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import next_sampled
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 

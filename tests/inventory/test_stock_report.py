@@ -19,8 +19,8 @@ from distinv import InvalidRequest, Rejected, Unavailable, calls
 from distinv.api import paging
 from distinv.api.backend import ServerProtocols, backend_of
 from distinv.api.history import stock
+from distinv.inventory.ledger.ledger_facts import LedgerFacts
 from distinv.inventory.protocol.queries import HistoryQuery, PastLevelListQuery
-from distinv.inventory.state.ledger_facts import LedgerFacts
 
 MOVEMENTS = ("received", "sold", "returned", "transferred", "adjusted", "count_difference")
 TICK = timedelta(microseconds=1)

@@ -14,7 +14,7 @@ from distinv.credentials.claims import Claims
 from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.inventory.database import opening
 from distinv.inventory.database.contents import StoreState
-from distinv.inventory.state.landmark_index import LANDMARK_KINDS, landmark_text
+from distinv.inventory.ledger.landmark_index import LANDMARK_KINDS, landmark_text
 from distinv.layout import Layout
 from distinv.web.page.upload_layouts import layouts_of
 

@@ -11,7 +11,7 @@ from distinv import InventoryStore, Limits
 from distinv.entry import Ballot, EntryKind, Voter, VoterSet, encode_voters, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import open_second
-from distinv.runtime.applied import AppliedFile, Mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, Mark
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.journal import Journal

@@ -13,8 +13,8 @@ from support.runtime.journal_damage import cluster_in, damage, deliver, make_his
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
-from distinv.runtime import own_files
-from distinv.runtime.affiliation_file import AFFILIATION_FILE
+from distinv.runtime.data_dir import own_files
+from distinv.runtime.data_dir.affiliation_file import AFFILIATION_FILE
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.server.peers.affiliation import Affiliation
 from distinv.server.peers.dissolving import Dissolved, Outdated

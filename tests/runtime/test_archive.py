@@ -13,9 +13,9 @@ from support.file_cluster import FileCluster, running
 from support.polling import DEADLINE_S, eventually
 
 from distinv.errors import ConfigError, StorageError
-from distinv.runtime import archive as module
-from distinv.runtime.affiliation_file import save_affiliation
-from distinv.runtime.archive import finish, is_unfinished, remembered, set_aside
+from distinv.runtime.data_dir import old_data as module
+from distinv.runtime.data_dir.affiliation_file import save_affiliation
+from distinv.runtime.data_dir.old_data import finish, is_unfinished, remembered, set_aside
 from distinv.runtime.maintenance.recovery import inspect, recover
 from distinv.server.peers.affiliation import Affiliation
 from distinv.server.peers.dissolving import Dissolved

@@ -18,12 +18,12 @@ from support.polling import eventually
 from distinv import Cluster
 from distinv.cli.main import main
 from distinv.errors import OutcomeUnknown, StorageError
-from distinv.runtime.applied import read_mark
+from distinv.runtime.data_dir.applied_file import read_mark
+from distinv.runtime.data_dir.up_to_date_file import up_to_date_at_us
 from distinv.runtime.maintenance import backlog, doubts
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
-from distinv.runtime.up_to_date import up_to_date_at_us
 from distinv.sharedlog.memory import MemoryLogService
 
 pytestmark = pytest.mark.anyio

@@ -10,7 +10,7 @@ from stopped_server_kit import SOLE, THREE, Log
 
 from distinv import ConfigError, InventoryStore, StorageError, calls
 from distinv.inventory.database.contents import EMPTY_STATE
-from distinv.runtime.applied import AppliedFile, Mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, Mark
 from distinv.runtime.maintenance import backlog
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
 from distinv.runtime.maintenance.backup import back_up, back_up_store

@@ -16,7 +16,7 @@ from distinv import InvalidRequest
 from distinv.cli.cluster.status import show
 from distinv.cli.doctor.diagnosis import diagnose
 from distinv.core.follower import Follower
-from distinv.runtime.copies_file import COPIES_FILE, read_copies
+from distinv.runtime.data_dir.copies_file import COPIES_FILE, read_copies
 from distinv.runtime.maintenance.recovery import recover
 from distinv.server.peers.copies import Copies
 from distinv.telemetry.metrics import ServerMetrics

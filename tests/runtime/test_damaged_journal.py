@@ -11,7 +11,7 @@ from support.polling import eventually
 from support.runtime.journal_damage import cluster_in, damage, deliver, files_in, make_history
 
 from distinv.errors import CorruptLog, StorageError
-from distinv.runtime import kept_stores
+from distinv.runtime.data_dir import kept_stores
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE

@@ -26,7 +26,7 @@ from support.runtime.journal_damage import damage
 from support.virtual_time import run_without_threads
 
 from distinv.config import SECOND
-from distinv.runtime.kept_stores import uncompared_stores
+from distinv.runtime.data_dir.kept_stores import uncompared_stores
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.cluster import quick
 from distinv.wire.key_file import new_key

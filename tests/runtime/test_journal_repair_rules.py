@@ -11,7 +11,7 @@ from stopped_server_kit import BALLOT, NODE, SHARED, THREE, Log, Syncs
 
 from distinv import Limits, calls
 from distinv.errors import CorruptLog
-from distinv.runtime.applied import applied_index
+from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.journal_repair import can_repair_journal, plan_repair, repair_journal
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.server.context import Settings

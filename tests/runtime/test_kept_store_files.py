@@ -13,10 +13,10 @@ import pytest
 from stopped_server_kit import Log, Syncs, names_in, tamper
 
 from distinv import StoreDamaged, calls
-from distinv.runtime import kept_stores
-from distinv.runtime.archive import set_aside
+from distinv.runtime.data_dir import kept_stores
+from distinv.runtime.data_dir.old_data import set_aside
+from distinv.runtime.data_dir.uncompared_stores import UncomparedStore
 from distinv.runtime.snapshots import STORE_FILE
-from distinv.runtime.uncompared_stores import UncomparedStore
 from distinv.server.peers.dissolving import Dissolved
 
 RELEASED = f"outdated-{0xA:016x}"

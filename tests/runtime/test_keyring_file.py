@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from distinv.errors import StorageError
-from distinv.runtime.keyring_file import KEYRING_FILE, open_keyring
+from distinv.runtime.data_dir.keyring_file import KEYRING_FILE, open_keyring
 from distinv.wire.keyring import Keyring, make_box
 from distinv.wire.seal import KeySeal
 

@@ -14,8 +14,12 @@ from support.virtual_time import run_without_threads
 
 from distinv.cli.cluster.status import row
 from distinv.entry import NodeId
-from distinv.runtime.abstention_file import ABSTENTION_FILE, read_abstention, save_abstention
-from distinv.runtime.addresses_file import ADDRESSES_FILE, read_addresses
+from distinv.runtime.data_dir.addresses_file import ADDRESSES_FILE, read_addresses
+from distinv.runtime.data_dir.never_vote_file import (
+    ABSTENTION_FILE,
+    read_abstention,
+    save_abstention,
+)
 
 pytestmark = pytest.mark.anyio
 

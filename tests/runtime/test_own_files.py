@@ -12,7 +12,7 @@ import pytest
 
 from distinv._util import reading
 from distinv.config import Limits
-from distinv.runtime import archive, kept_stores
+from distinv.runtime.data_dir import kept_stores, old_data
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.server.peers.dissolving import Outdated
 
@@ -54,7 +54,7 @@ def free_all(monkeypatch):
 def test_foreign_files_survive_a_rejoin_and_the_deletion_of_its_archive(tmp_path, free_all):
     create(tmp_path, SEGMENT, STORE_FILE, "applied", *FOREIGN)
     FileSnapshots(tmp_path, Limits())
-    archive.set_aside(tmp_path, LOST)
+    old_data.set_aside(tmp_path, LOST)
     (folder,) = kept_stores.uncompared_stores(tmp_path)
     assert files_in(folder) == {SEGMENT, STORE_FILE, "applied", "successor", "journal-problem"}
     kept_stores.release(folder)
@@ -66,7 +66,7 @@ def test_foreign_files_survive_a_rejoin_and_the_deletion_of_its_archive(tmp_path
 
 def test_damaged_stores_stay_outside_an_archive(tmp_path):
     create(tmp_path, STORE_FILE, f"damaged-1/{STORE_FILE}")
-    archive.set_aside(tmp_path, LOST)
+    old_data.set_aside(tmp_path, LOST)
     assert (tmp_path / "damaged-1" / STORE_FILE).exists()
 
 
@@ -76,7 +76,7 @@ def test_only_the_servers_files_are_deleted_from_an_old_archive(tmp_path, free_a
     free_all(tmp_path)
     assert files_in(tmp_path / OLD) == {*markers, *FOREIGN}
     assert kept_stores.uncompared_stores(tmp_path) == []
-    assert archive.put_back_us(tmp_path) == 0
+    assert old_data.put_back_us(tmp_path) == 0
 
 
 @pytest.mark.parametrize("markers", [("successor",), ("successor", "journal-problem")])
@@ -127,7 +127,7 @@ def test_journal_on_another_disk_is_archived_despite_a_bad_sector(tmp_path, monk
     (tmp_path / "node/journal").symlink_to(tmp_path / "disk/journal")
     monkeypatch.setattr(Path, "replace", replace_within_a_disk)
     monkeypatch.setattr(reading, "read_chunks", read_bad_sector)
-    archive.set_aside(tmp_path / "node", LOST)
+    old_data.set_aside(tmp_path / "node", LOST)
     assert (tmp_path / "node/journal").is_symlink()
     assert files_in(tmp_path / "disk") == set()
     assert (tmp_path / f"node/outdated-{7:016x}" / SEGMENT).read_bytes() == bytes(100)

@@ -14,8 +14,8 @@ from support.inventory.archiving import archive_call
 from distinv import ConfigError, calls
 from distinv.inventory.database.contents import EMPTY_STATE, write_state
 from distinv.inventory.database.schema import open_second
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.state.horizon import Horizon, Salvage
-from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.numbering import SkippedRange
 from distinv.model import datetime_of
 from distinv.runtime.maintenance import derived_rows

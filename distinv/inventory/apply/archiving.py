@@ -17,6 +17,7 @@ from distinv.inventory.apply.staged_removal import open_stage, steps_for
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
 from distinv.inventory.database.replay import PartialReversal, Replay, Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import add_opening
+from distinv.inventory.ledger.ledger_table import HistoryPosition, Line
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import (
     Effect,
@@ -28,7 +29,6 @@ from distinv.inventory.protocol.history import (
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NEVER, Horizon
-from distinv.inventory.state.ledger_table import HistoryPosition, Line
 from distinv.inventory.state.tables import Tables
 from distinv.model import datetime_of
 from distinv.wire.versions import Since

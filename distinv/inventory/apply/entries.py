@@ -37,6 +37,7 @@ from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.schema import MEMORY, Template, follow_protocol
 from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
 from distinv.inventory.database.snapshot import load_snapshot
+from distinv.inventory.ledger.ledger_index import expiry_cutoff
 from distinv.inventory.protocol.commands import (
     Command,
     check_command,
@@ -56,7 +57,6 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.keys import KeyTable
-from distinv.inventory.state.ledger_index import expiry_cutoff
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables

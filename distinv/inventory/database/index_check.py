@@ -8,10 +8,10 @@ from distinv._util.progress import tracked
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.replay import tracked_records
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
+from distinv.inventory.ledger.ledger_index import LedgerIndex, key_use, references_of
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.keys import keys_forgotten_to
-from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
 
 
 def index_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:

@@ -10,8 +10,8 @@ from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import SHORTFALLS, Database, StoreState, write_state
 from distinv.inventory.database.schema import check_schema
 from distinv.inventory.database.table import CHECKSUM_MASK, Row, Summary, Table
+from distinv.inventory.ledger.ledger_blocks import inflate
 from distinv.inventory.state.cells import DIGEST_MODULUS
-from distinv.inventory.state.ledger_blocks import inflate
 
 _ROW_BYTES = 200
 """The fixed cost of handling a row, as the equivalent number of bytes."""

@@ -17,8 +17,8 @@ from typing import NamedTuple
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database, StoreState
+from distinv.inventory.ledger.ledger_index import expiry_cutoff, key_hash, key_use
 from distinv.inventory.state.key_filter import KeyFilter
-from distinv.inventory.state.ledger_index import expiry_cutoff, key_hash, key_use
 from distinv.inventory.state.tables import Tables
 
 _NEVER = 1 << 64

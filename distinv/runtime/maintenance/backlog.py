@@ -17,7 +17,7 @@ from distinv.entry import Entry, EntryKind, VoterSet, decode_voters, follows
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import StoreState, read_state
-from distinv.runtime.applied import Mark, has_writer, read_mark
+from distinv.runtime.data_dir.applied_file import Mark, has_writer, read_mark
 from distinv.runtime.maintenance.replay_failure import reporting_crashes
 from distinv.runtime.maintenance.stores import read_with
 from distinv.runtime.snapshots import STORE_FILE

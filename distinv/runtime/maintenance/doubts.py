@@ -12,9 +12,9 @@ from distinv._util.times import format_time
 from distinv.config import SECOND
 from distinv.inventory.database.contents import Database
 from distinv.model import datetime_of
-from distinv.runtime.applied import has_writer
+from distinv.runtime.data_dir.applied_file import has_writer
+from distinv.runtime.data_dir.up_to_date_file import up_to_date_at_us
 from distinv.runtime.maintenance.stores import BackupInfo, read_with
-from distinv.runtime.up_to_date import up_to_date_at_us
 
 _RUNNING_AGE_US = 3 * SECOND
 """This allows for an election between two renewals of the `up-to-date` file."""

@@ -50,16 +50,16 @@ from distinv.inventory.database.contents import (
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_second
+from distinv.inventory.ledger.ledger import ledger_page
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
+from distinv.inventory.ledger.ledger_facts import LedgerFacts
+from distinv.inventory.ledger.moments import check_not_a_date
 from distinv.inventory.protocol.commands import Archive, Metadata
 from distinv.inventory.protocol.history import Kind, Record, fingerprint
 from distinv.inventory.protocol.queries import LedgerQuery
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.horizon import NEVER
-from distinv.inventory.state.ledger import ledger_page
-from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_facts import LedgerFacts
-from distinv.inventory.state.moments import check_not_a_date
 from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page, datetime_of
 from distinv.runtime.maintenance.copies import (

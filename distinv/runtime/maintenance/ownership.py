@@ -14,7 +14,7 @@ from pathlib import Path
 
 from distinv._util import platforms
 from distinv._util.durable import sync_descriptor
-from distinv.runtime.own_files import is_own
+from distinv.runtime.data_dir.own_files import is_own
 from distinv.runtime.snapshots import STORE_FILE
 
 

@@ -26,8 +26,9 @@ from distinv.entry import ORIGIN, EntryKind, Position, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
-from distinv.runtime.applied import applied_index
-from distinv.runtime.keyring_file import KEYRING_FILE
+from distinv.runtime.data_dir.applied_file import applied_index
+from distinv.runtime.data_dir.keyring_file import KEYRING_FILE
+from distinv.runtime.data_dir.own_files import JOURNAL, foreign_paths
 from distinv.runtime.maintenance.copies import copy_at_rest
 from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
 from distinv.runtime.maintenance.ownership import give, inherit_owner, keep_owner
@@ -40,7 +41,6 @@ from distinv.runtime.maintenance.stores import (
     store_in,
     summarize,
 )
-from distinv.runtime.own_files import JOURNAL, foreign_paths
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.storage.lock import LOCK_FILE, locked, locked_for_reading
 from distinv.storage.tail import Tail, read_tail

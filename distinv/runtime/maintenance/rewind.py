@@ -28,11 +28,11 @@ from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.replay import Replay, tracked_records
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import drop_checksums
+from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.state.horizon import Horizon, Salvage
 from distinv.inventory.state.keys import keys_forgotten_to
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.state.numbering import SkippedRange, is_lost
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.derived_rows import (

@@ -31,7 +31,7 @@ from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredRepla
 from distinv.inventory.database.wal_remains import merge_readable_frames
 from distinv.inventory.protocol.outcomes import decode_recorded
 from distinv.inventory.state.horizon import Gap
-from distinv.runtime.applied import read_mark
+from distinv.runtime.data_dir.applied_file import read_mark
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
 from distinv.runtime.maintenance.copies import (
     publish,

@@ -15,7 +15,7 @@ from distinv.inventory.database.file_errors import reporting_os_errors
 from distinv.inventory.database.inspection import find_damage, first_problem, read_with
 from distinv.inventory.database.schema import check_copy
 from distinv.inventory.state.digest import stock_digest
-from distinv.runtime.archive import is_unfinished
+from distinv.runtime.data_dir.old_data import is_unfinished
 from distinv.runtime.maintenance.rewind import Dropped
 from distinv.runtime.snapshots import STORE_FILE
 

@@ -18,9 +18,9 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import NewerSchema, check_copy
-from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
-from distinv.runtime.applied import applied_index
+from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
 from distinv.runtime.maintenance.copies import copy_in_use
 from distinv.runtime.maintenance.stores import (

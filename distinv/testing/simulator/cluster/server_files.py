@@ -11,8 +11,8 @@ from distinv.entry import (
 )
 from distinv.errors import CorruptLog
 from distinv.inventory.apply.machine import StateMachine
+from distinv.runtime.data_dir.startup_check import open_store
 from distinv.runtime.journal_repair import plan_repair
-from distinv.runtime.reconcile import open_store
 from distinv.server.context import Settings
 from distinv.server.peers.affiliation import Affiliation
 from distinv.server.peers.lost_journal import LostJournal

@@ -13,7 +13,7 @@ from distinv.wire.messages import CopyRecords
 
 @define
 class SimMembershipFiles:
-    """The counterpart of `runtime/membership_files.py`."""
+    """The counterpart of `runtime/data_dir/membership_files.py`."""
 
     abstains_since: int | None = None
     addresses: dict[NodeId, Address] = field(factory=dict)

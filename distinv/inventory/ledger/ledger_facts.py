@@ -13,6 +13,12 @@ from msgspec.structs import asdict, replace
 from distinv._util.work import reporting_work
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
+from distinv.inventory.ledger.inheritance_index import InheritanceIndex
+from distinv.inventory.ledger.ledger_cache import SizedCache
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step, may_need_facts
+from distinv.inventory.ledger.ledger_references import ReferenceSearch
+from distinv.inventory.ledger.ledger_reversals import Tracer, cause_of_undoing
+from distinv.inventory.ledger.ledger_undos import is_undo, share_of
 from distinv.inventory.protocol import causes
 from distinv.inventory.protocol.history import (
     COUNT,
@@ -32,12 +38,6 @@ from distinv.inventory.protocol.queries import (
     row_checksum,
 )
 from distinv.inventory.state.cells import LevelKey
-from distinv.inventory.state.inheritance_index import InheritanceIndex
-from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step, may_need_facts
-from distinv.inventory.state.ledger_references import ReferenceSearch
-from distinv.inventory.state.ledger_reversals import Tracer, cause_of_undoing
-from distinv.inventory.state.ledger_undos import is_undo, share_of
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])

@@ -28,9 +28,9 @@ from itertools import count
 from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory
-from distinv.runtime import own_files
-from distinv.runtime.archive import archives_of_lost_journals
-from distinv.runtime.own_files import (
+from distinv.runtime.data_dir import own_files
+from distinv.runtime.data_dir.old_data import archives_of_lost_journals
+from distinv.runtime.data_dir.own_files import (
     ARCHIVE,
     CONTRADICTED,
     DAMAGED,

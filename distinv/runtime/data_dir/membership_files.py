@@ -8,12 +8,12 @@ from typing import TypeAlias
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
-from distinv.runtime.abstention_file import read_abstention, save_abstention
-from distinv.runtime.addresses_file import SavedAddresses, read_addresses, save_addresses
-from distinv.runtime.affiliation_file import save_affiliation
-from distinv.runtime.copies_file import read_copies, save_copies
+from distinv.runtime.data_dir.addresses_file import SavedAddresses, read_addresses, save_addresses
+from distinv.runtime.data_dir.affiliation_file import save_affiliation
+from distinv.runtime.data_dir.copies_file import read_copies, save_copies
+from distinv.runtime.data_dir.never_vote_file import read_abstention, save_abstention
+from distinv.runtime.data_dir.small_files import checksum
 from distinv.runtime.resources import KeepsStore, Plan, Resources
-from distinv.runtime.small_files import checksum
 from distinv.server.engine import Engine
 from distinv.server.peers.affiliation import Affiliation
 from distinv.server.peers.copy_records import NO_COPIES

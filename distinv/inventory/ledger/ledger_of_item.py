@@ -16,10 +16,10 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.config import Limits
+from distinv.inventory.ledger.ledger_lines import Excerpt, count_lines
+from distinv.inventory.ledger.ledger_walk import Walk
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.inventory.protocol.queries import LedgerQuery, LedgerRow
-from distinv.inventory.state.ledger_lines import Excerpt, count_lines
-from distinv.inventory.state.ledger_walk import Walk
 from distinv.inventory.state.tables import Tables
 
 Entries: TypeAlias = list[tuple[int, LedgerRow]]

@@ -17,8 +17,8 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.protocol.history import RETURNED, Effect, Kind, decode_effects
-from distinv.inventory.state.ledger_blocks import LedgerReader
 
 LANDMARK_KINDS = frozenset([Kind.SET_ON_HAND, Kind.APPLY_COUNT, Kind.ALREADY_COUNTED, Kind.REVERSE])
 SCANNED_ROWS = 512

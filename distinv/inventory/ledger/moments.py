@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 
 from distinv.errors import InvalidRequest, lost_seq
+from distinv.inventory.ledger.ledger_blocks import LAST_SEQ
 from distinv.inventory.protocol.queries import Moment, Pin
-from distinv.inventory.state.ledger_blocks import LAST_SEQ
 from distinv.inventory.state.numbering import SkippedRange, is_lost
 from distinv.inventory.state.tables import Tables
 from distinv.model import datetime_of

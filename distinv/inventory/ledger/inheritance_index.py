@@ -21,11 +21,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from distinv._util.work import reporting_work
+from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, Row
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, may_inherit_reference
+from distinv.inventory.ledger.ledger_reversals import Tracer
+from distinv.inventory.ledger.ledger_undos import is_undo
 from distinv.inventory.protocol.history import Kind
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, Row
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, may_inherit_reference
-from distinv.inventory.state.ledger_reversals import Tracer
-from distinv.inventory.state.ledger_undos import is_undo
 from distinv.inventory.state.tables import Tables
 
 STEP_COST = 8_000

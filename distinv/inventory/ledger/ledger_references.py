@@ -14,9 +14,9 @@ from itertools import groupby, islice
 
 from distinv._util.work import report_work
 from distinv.inventory.database.table import Table
-from distinv.inventory.state.ledger_outlines import Outlines, may_inherit_reference
-from distinv.inventory.state.ledger_reversals import DEPTH_MAX
-from distinv.inventory.state.ledger_table import LedgerTable
+from distinv.inventory.ledger.ledger_outlines import Outlines, may_inherit_reference
+from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX
+from distinv.inventory.ledger.ledger_table import LedgerTable
 
 _FOLLOWED_AT_ONCE = 64
 _SCANNED_AT_ONCE = 2_048

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from distinv._util.durable import sync_path
 from distinv.entry import NodeId
-from distinv.runtime.small_files import save_text
+from distinv.runtime.data_dir.small_files import save_text
 from distinv.storage.failures import disk_failure
 
 ABSTENTION_FILE = "never-vote"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from distinv.runtime.small_files import read_checked_json, save_checked_json
+from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json
 from distinv.server.peers.copy_records import NO_COPIES
 from distinv.wire.messages import CopyRecords
 

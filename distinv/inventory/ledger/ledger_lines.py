@@ -24,10 +24,10 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.ledger.ledger_blocks import LedgerReader, Row
+from distinv.inventory.ledger.ledger_cache import SizedCache
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import KIND_NAMES, NON_MOVING_KINDS, LineEffect
-from distinv.inventory.state.ledger_blocks import LedgerReader, Row
-from distinv.inventory.state.ledger_cache import SizedCache
 
 _SMALL_ROW_BYTES = 600
 """A row up to this size, about 20 lines, is decoded whole."""

@@ -13,6 +13,8 @@ import msgspec
 
 from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
+from distinv.inventory.ledger.ledger_blocks import Row
+from distinv.inventory.ledger.ledger_cache import SizedCache
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.history import (
@@ -33,8 +35,6 @@ from distinv.inventory.protocol.history import (
 )
 from distinv.inventory.protocol.outcomes import CountRow
 from distinv.inventory.state.cells import LevelKey
-from distinv.inventory.state.ledger_blocks import Row
-from distinv.inventory.state.ledger_cache import SizedCache
 from distinv.inventory.state.side_tables import Quantities
 from distinv.inventory.state.tables import Tables
 

@@ -29,9 +29,9 @@ from typing import ClassVar, TypeAlias
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
+from distinv.inventory.ledger.landmark_index import landmark_texts
+from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.protocol.history import KeyUse, Record
-from distinv.inventory.state.landmark_index import landmark_texts
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
 """The first byte of a hash selects its shard."""

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from distinv.entry import NodeId
-from distinv.runtime.small_files import read_checked_json, save_checked_json
+from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json
 from distinv.transport.api import Address
 
 ADDRESSES_FILE = "server-addresses"

@@ -13,11 +13,11 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from distinv._util.work import report_work
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step
+from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, Tracer
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind
 from distinv.inventory.protocol.queries import EntryFacts, LedgerRow
 from distinv.inventory.state.cells import LevelKey
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step
-from distinv.inventory.state.ledger_reversals import DEPTH_MAX, Tracer
 
 Shares: TypeAlias = dict[tuple[str, str], int]
 """Signed units by reference and cause, in their booked order."""

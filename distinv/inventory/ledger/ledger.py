@@ -9,6 +9,11 @@ from collections.abc import Iterator, Sequence
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
+from distinv.inventory.ledger.ledger_blocks import LedgerReader
+from distinv.inventory.ledger.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
+from distinv.inventory.ledger.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
+from distinv.inventory.ledger.ledger_undos import is_undo
+from distinv.inventory.ledger.moments import check_not_a_date, pin_of
 from distinv.inventory.protocol.causes import may_override_evident
 from distinv.inventory.protocol.history import Record, ledger_rows
 from distinv.inventory.protocol.queries import (
@@ -20,11 +25,6 @@ from distinv.inventory.protocol.queries import (
     LedgerUntilQuery,
 )
 from distinv.inventory.state.horizon import Horizon
-from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_facts import KINDS_WITH_FACTS, LedgerFacts
-from distinv.inventory.state.ledger_of_item import BLOCK_LINES, Entries, ItemHistory
-from distinv.inventory.state.ledger_undos import is_undo
-from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import SkippedRange
 from distinv.inventory.state.tables import Tables
 

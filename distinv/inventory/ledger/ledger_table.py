@@ -19,26 +19,26 @@ import msgspec
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.table import Table
-from distinv.inventory.protocol.history import Kind, Record, decode_effects
-from distinv.inventory.protocol.queries import Measure, row_checksum
-from distinv.inventory.state.inheritance_rows import InheritanceRows
-from distinv.inventory.state.landmark_index import (
+from distinv.inventory.ledger.inheritance_rows import InheritanceRows
+from distinv.inventory.ledger.landmark_index import (
     LANDMARK_KINDS,
     LandmarkScan,
     landmark_text,
     new_landmark_texts,
 )
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter, Row
-from distinv.inventory.state.ledger_cache import SizedCache
-from distinv.inventory.state.ledger_index import (
+from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter, Row
+from distinv.inventory.ledger.ledger_cache import SizedCache
+from distinv.inventory.ledger.ledger_index import (
     LedgerIndex,
     expiry_cutoff,
     next_sampled,
     sample_text,
     sampled_after,
 )
-from distinv.inventory.state.ledger_lines import LineReader
-from distinv.inventory.state.ledger_walk import Walk
+from distinv.inventory.ledger.ledger_lines import LineReader
+from distinv.inventory.ledger.ledger_walk import Walk
+from distinv.inventory.protocol.history import Kind, Record, decode_effects
+from distinv.inventory.protocol.queries import Measure, row_checksum
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).

@@ -8,11 +8,11 @@ from itertools import pairwise
 
 from distinv._util.work import report_work, reporting_work
 from distinv.inventory.database.replay import StoredReplay
+from distinv.inventory.ledger.ledger_outlines import has_kind
+from distinv.inventory.ledger.ledger_table import measure_in
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import EntryKey, Measure
-from distinv.inventory.state.ledger_outlines import has_kind
-from distinv.inventory.state.ledger_table import measure_in
 from distinv.inventory.state.tables import Tables
 
 UNKNOWN_MEASURE: Measure = ("?", 0)

@@ -22,8 +22,8 @@ from pathlib import Path
 from distinv._util.reading import copy_readable
 from distinv.entry import NodeId
 from distinv.inventory.database.file import sync_directory, sync_file
-from distinv.runtime import own_files
-from distinv.runtime.own_files import (
+from distinv.runtime.data_dir import own_files
+from distinv.runtime.data_dir.own_files import (
     ARCHIVE,
     JOURNAL,
     JOURNAL_PROBLEM,

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import islice
 
 from distinv.errors import TooManyLines
+from distinv.inventory.ledger.ledger_table import LedgerTable
 from distinv.inventory.protocol.history import Kind
-from distinv.inventory.state.ledger_table import LedgerTable
 
 
 def reversals_of(ledger: LedgerTable, reference: str, last_seq: int, most: int) -> tuple[int, ...]:

@@ -18,7 +18,7 @@ from attrs import define
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Record
-from distinv.runtime import kept_stores
+from distinv.runtime.data_dir import kept_stores
 from distinv.runtime.snapshots import HistoryAt, last_trusted_record
 from distinv.server.engine import Engine
 

@@ -13,11 +13,11 @@ from __future__ import annotations
 import msgspec
 
 from distinv._util.work import report_work
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.causes import Breakdown, combined, negated
 from distinv.inventory.protocol.history import SALE_KINDS, Kind
 from distinv.inventory.state.cells import LevelKey
-from distinv.inventory.state.ledger_outlines import Outline, Outlines, Step
 
 DEPTH_MAX = 100
 """Longest series of reversals to follow, in which each reverses the one before."""

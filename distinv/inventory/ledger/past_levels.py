@@ -21,6 +21,9 @@ import msgspec
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, StoreDamaged
 from distinv.inventory.database.replay import StoredReplay
+from distinv.inventory.ledger.ledger_lines import Excerpt, SkuLine
+from distinv.inventory.ledger.ledger_table import HistoryPosition, LedgerTable
+from distinv.inventory.ledger.ledger_units import former_item
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
 from distinv.inventory.protocol.queries import (
     PastLevelListQuery,
@@ -29,9 +32,6 @@ from distinv.inventory.protocol.queries import (
     Pin,
     Search,
 )
-from distinv.inventory.state.ledger_lines import Excerpt, SkuLine
-from distinv.inventory.state.ledger_table import HistoryPosition, LedgerTable
-from distinv.inventory.state.ledger_units import former_item
 from distinv.inventory.state.tables import Tables
 
 Key: TypeAlias = tuple[str, str]

@@ -9,7 +9,7 @@ from heapq import heappop, heappush
 from operator import neg
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.state.ledger_lines import Excerpt
+from distinv.inventory.ledger.ledger_lines import Excerpt
 
 _LEVEL_BYTES = 250
 _SEQ_BYTES = 8

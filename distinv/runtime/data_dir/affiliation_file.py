@@ -11,8 +11,8 @@ from pathlib import Path
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
-from distinv.runtime.archive import reset_reasons
-from distinv.runtime.small_files import save_text
+from distinv.runtime.data_dir.old_data import reset_reasons
+from distinv.runtime.data_dir.small_files import save_text
 from distinv.server.peers.affiliation import Affiliation
 from distinv.storage.failures import disk_failure
 

@@ -1,0 +1,1 @@
+"""The ledger, its indexes and the queries that read it."""
