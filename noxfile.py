@@ -46,7 +46,7 @@ def coverage(session: nox.Session) -> None:
     session.install(*FOR_TESTS)
     paths = ["tests/core", "tests/wire", "tests/transcripts"]
     # No branch may depend on the random tests, or on the commit's sample.
-    random_tests = ["test_random_faults.py", "test_bootstrap_schedules.py"]
+    random_tests = ["test_random_faults.py", "membership/test_bootstrap_schedules.py"]
     ignored = [f"--ignore=tests/core/{name}" for name in random_tests]
     session.run("coverage", "run", "-m", "pytest", "--sample=all", *paths, *ignored)
     session.run("coverage", "report", "--fail-under=100", "--skip-covered")

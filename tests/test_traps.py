@@ -20,17 +20,17 @@ TESTS = Path(__file__).parent
 TRAPS: dict[str, tuple[str, ...]] = {
     "two candidates outbid each other forever": (
         "core/test_pitfalls.py::test_competing_nominees_do_not_outbid_each_other_forever",
-        "core/test_campaigns.py::test_voter_does_not_campaign_right_after_promising",
+        "core/elections/test_campaigns.py::test_voter_does_not_campaign_right_after_promising",
         "duelling-nominators.txt",
     ),
     "a returning bully deposes a healthy leader": (
         "core/test_pitfalls.py::test_restarted_server_with_the_highest_id_does_not_depose_the_leader",
-        "core/test_leadership_transfer.py::test_successor_is_not_told_to_campaign_until_it_has_caught_up",
+        "core/elections/test_leadership_transfer.py::test_successor_is_not_told_to_campaign_until_it_has_caught_up",
         "transfer.txt",
     ),
     "the nominee's log is stale": (
-        "core/test_pitfalls_voters.py::test_nominee_with_a_stale_log_pulls_or_forfeits",
-        "core/test_campaigns.py::test_candidate_pulls_exactly_the_promised_log",
+        "core/membership/test_pitfalls_voters.py::test_nominee_with_a_stale_log_pulls_or_forfeits",
+        "core/elections/test_campaigns.py::test_candidate_pulls_exactly_the_promised_log",
         "forfeit.txt",
         "conflicting-tail.txt",
     ),
@@ -75,7 +75,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_pitfalls.py::test_paused_leader_serves_no_reads_after_it_is_replaced",
     ),
     "two voters, one dies": (
-        "core/test_pitfalls_voters.py::test_two_servers_form_one_voter_and_one_learner",
+        "core/membership/test_pitfalls_voters.py::test_two_servers_form_one_voter_and_one_learner",
     ),
     "a follower truncates entries that match": (
         "core/test_invariants.py::test_invariant_8_matching_entries_are_not_truncated",
@@ -98,115 +98,115 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "storage/test_journal_torn.py::test_any_flipped_bit_is_detected",
         "storage/test_journal_torn.py::test_corrupt_journal_is_rejected_and_left_unchanged",
         "storage/test_remains.py::test_server_keeps_its_id_only_with_its_true_promise_and_log",
-        "runtime/test_damaged_journal.py::test_server_that_may_have_lost_a_promise_waits_for_a_majority",
+        "runtime/data_dir/test_damaged_journal.py::test_server_that_may_have_lost_a_promise_waits_for_a_majority",
     ),
     "the log is compacted under a server that is installing a snapshot": (
-        "server/test_retention.py::test_joiner_needs_one_snapshot_however_long_its_check_takes",
+        "server/store/test_retention.py::test_joiner_needs_one_snapshot_however_long_its_check_takes",
         "bug log-not-held",
         "bug log-trimmed-early",
     ),
     "a server that has rejoined is recognized by its name": (
-        "core/test_replaced.py::test_server_takes_over_the_vote_of_its_former_id",
+        "core/membership/test_replaced.py::test_server_takes_over_the_vote_of_its_former_id",
         "bug former-id-ignored",
     ),
     "the elected server is far behind with applying the log": (
-        "core/test_leader_backlog.py::test_leader_with_a_backlog_yields_to_a_current_voter",
+        "core/elections/test_leader_backlog.py::test_leader_with_a_backlog_yields_to_a_current_voter",
         "bug backlog-keeps-leadership",
     ),
     "the followers reach the leader, but not each other": (
-        "server/test_contacts.py::test_only_the_leader_is_not_ready_if_its_followers_cannot_meet",
+        "server/membership/test_contacts.py::test_only_the_leader_is_not_ready_if_its_followers_cannot_meet",
         "bug cuts-unreported",
     ),
     "a server with a bad disk blames the others": (
-        "server/test_repair.py::test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged",
+        "server/store/test_repair.py::test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged",
         "bug rejection-believed",
     ),
     "a data directory is copied, and two processes have one id": (
-        "server/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",
-        "server/test_identity_check.py::test_running_duplicates_are_detected_when_partition_heals",
-        "server/test_duplicate_identity.py::test_duplicates_never_both_keep_running",
-        "runtime/test_copied_directory.py::test_server_does_not_start_on_a_copy_of_a_running_servers_directory",
+        "server/membership/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",
+        "server/membership/test_identity_check.py::test_running_duplicates_are_detected_when_partition_heals",
+        "server/membership/test_duplicate_identity.py::test_duplicates_never_both_keep_running",
+        "runtime/data_dir/test_copied_directory.py::test_server_does_not_start_on_a_copy_of_a_running_servers_directory",
         "bug twin-believed-alone",
     ),
     "a server returns with an empty disk under its old id": (
-        "core/test_pitfalls_voters.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
+        "core/membership/test_pitfalls_voters.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
         "runtime/test_cluster_pitfalls.py::test_server_with_wiped_disk_returns_under_a_new_id",
-        "core/test_bootstrap.py::test_server_is_not_identified_until_its_id_is_durable",
+        "core/membership/test_bootstrap.py::test_server_is_not_identified_until_its_id_is_durable",
     ),
     "results recorded on the leader only, at receipt, outside snapshots, or expired by a local "
     "clock": (
-        "server/test_client_handler.py::test_any_server_replies_to_an_applied_command",
+        "server/clients/test_client_handler.py::test_any_server_replies_to_an_applied_command",
         "inventory/test_session_commands.py::"
         "test_duplicate_command_only_returns_the_recorded_result",
         "inventory/test_session_commands.py::test_sessions_expire_on_entries_without_commands",
-        "server/test_client_handler.py::test_only_the_log_declares_a_session_expired",
+        "server/clients/test_client_handler.py::test_only_the_log_declares_a_session_expired",
         "bug expired-by-own-clock",
         "bug retry-applied-twice",
         "retry-across-leaders.txt",
     ),
     "the retried command is still in the old leader's log": (
-        "client/test_client_rerouting.py::test_command_applied_by_old_leader_is_not_applied_again",
+        "client/routing/test_client_rerouting.py::test_command_applied_by_old_leader_is_not_applied_again",
         "retry-across-leaders.txt",
     ),
     "a forwarded command is reported as not applied, and takes effect later": (
-        "server/test_client_handler.py::test_new_leader_does_not_reject_a_command_that_it_forwarded_earlier",
-        "server/test_client_handler.py::test_follower_relays_the_leaders_rejection",
+        "server/clients/test_client_handler.py::test_new_leader_does_not_reject_a_command_that_it_forwarded_earlier",
+        "server/clients/test_client_handler.py::test_follower_relays_the_leaders_rejection",
         "bug passed-on-and-denied",
     ),
     "an outcome depends on old rows that a server has not deleted yet": (
-        "inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are",
+        "inventory/history/test_archiving.py::test_archived_things_are_gone_before_their_rows_are",
         "bug archived-but-visible",
         "bug keys-never-expire",
     ),
     'the retry limit hits and the caller is told "failed"': (
-        "client/test_client_outcome.py::test_unanswered_attempts_are_limited",
-        "client/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown",
-        "client/test_client_outcome.py::test_outcome_unknown_carries_the_callers_key",
+        "client/calls/test_client_outcome.py::test_unanswered_attempts_are_limited",
+        "client/calls/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown",
+        "client/calls/test_client_outcome.py::test_outcome_unknown_carries_the_callers_key",
     ),
     "a joining voter stops the cluster": (
-        "core/test_pitfalls_voters.py::test_joining_server_does_not_stall_the_cluster",
+        "core/membership/test_pitfalls_voters.py::test_joining_server_does_not_stall_the_cluster",
         "core/test_invariants.py::test_invariant_5_learners_do_not_count",
-        "core/test_reconfiguration.py::test_lagging_learner_is_not_promoted",
+        "core/membership/test_reconfiguration.py::test_lagging_learner_is_not_promoted",
         "one-becomes-three.txt",
     ),
     "a removed server disrupts": (
-        "core/test_reconfiguration.py::test_removed_server_does_not_disrupt_the_cluster",
-        "core/test_reconfiguration.py::test_removed_server_is_not_promoted_by_a_later_leader",
+        "core/membership/test_reconfiguration.py::test_removed_server_does_not_disrupt_the_cluster",
+        "core/membership/test_reconfiguration.py::test_removed_server_is_not_promoted_by_a_later_leader",
     ),
     "a change of voters races a change of leader": (
-        "core/test_reconfiguration.py::test_voter_swap_racing_a_leader_change_converges",
-        "core/test_reconfiguration.py::test_cluster_recovers_if_the_only_voter_crashes_during_a_voter_change",
-        "core/test_reconfiguration.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
+        "core/membership/test_reconfiguration.py::test_voter_swap_racing_a_leader_change_converges",
+        "core/membership/test_reconfiguration.py::test_cluster_recovers_if_the_only_voter_crashes_during_a_voter_change",
+        "core/membership/test_reconfiguration.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
         "bug old-set-forgotten",
         "swap-across-leaders.txt",
     ),
     "servers that missed a departure still need the departed server": (
-        "core/test_reconfiguration.py::test_cluster_survives_a_leader_crash_right_after_shrinking",
-        "core/test_reconfiguration.py::test_failover_works_even_if_a_new_voter_missed_its_promotion",
+        "core/membership/test_reconfiguration.py::test_cluster_survives_a_leader_crash_right_after_shrinking",
+        "core/membership/test_reconfiguration.py::test_failover_works_even_if_a_new_voter_missed_its_promotion",
         "bug dismissed-too-early",
         "bug learner-promises-nothing",
     ),
     "one wrong clock makes everything expire": (
         "core/test_clocks.py::test_local_clock_is_not_trusted_if_a_majority_disagrees",
         "core/test_clocks.py::test_local_clock_is_not_trusted_if_the_only_responder_disagrees",
-        "core/test_leadership_transfer.py::test_leader_transfers_leadership_if_its_clock_is_wrong",
+        "core/elections/test_leadership_transfer.py::test_leader_transfers_leadership_if_its_clock_is_wrong",
         "bug clock-believed",
     ),
     "eviction shrinks the cluster away": (
-        "core/test_reconfiguration.py::test_eviction_does_not_shrink_the_voter_set_below_three",
-        "core/test_reconfiguration.py::test_leader_does_not_change_the_voters_while_it_receives_no_messages",
+        "core/membership/test_reconfiguration.py::test_eviction_does_not_shrink_the_voter_set_below_three",
+        "core/membership/test_reconfiguration.py::test_leader_does_not_change_the_voters_while_it_receives_no_messages",
         "bug silent-keeps-its-seat",
     ),
     "the only electable candidate waits for candidates that cannot win": (
-        "core/test_campaign_order.py::test_servers_whose_promises_are_lost_campaign_at_most_once",
-        "core/test_campaign_order.py::test_servers_whose_pulls_fail_campaign_at_most_once",
+        "core/elections/test_campaign_order.py::test_servers_whose_promises_are_lost_campaign_at_most_once",
+        "core/elections/test_campaign_order.py::test_servers_whose_pulls_fail_campaign_at_most_once",
     ),
     "a server that runs an earlier release than the cluster applies another history": (
         "core/test_version_gate.py::test_new_entry_kind_waits_until_every_voter_supports_it",
         "core/test_version_gate.py::test_follower_stops_at_an_entry_of_a_newer_release",
         "inventory/test_session_commands.py::"
         "test_committed_command_from_a_later_release_stops_the_server",
-        "server/test_client_handler.py::test_command_unsupported_by_one_server_is_rejected",
+        "server/clients/test_client_handler.py::test_command_unsupported_by_one_server_is_rejected",
     ),
     "the cluster switches to a plugin that a voter lacks": (
         "server/test_switch.py::test_rejection_names_the_voters_that_lack_the_plugin",
@@ -222,11 +222,11 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a late message of the old multicast reaches the new one": ("bug multicasts-confused",),
     "fresh servers outvote an old one and roll its data back": (
-        "core/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists",
+        "core/membership/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists",
     ),
     "failed discovery makes every server its own cluster": (
-        "core/test_bootstrap.py::test_bootstrap_waits_for_the_expected_servers",
-        "core/test_bootstrap.py::test_server_never_helps_to_bootstrap_two_clusters",
+        "core/membership/test_bootstrap.py::test_bootstrap_waits_for_the_expected_servers",
+        "core/membership/test_bootstrap.py::test_server_never_helps_to_bootstrap_two_clusters",
         "server/test_engine_pitfalls.py::test_same_named_clusters_log_an_error_and_do_not_merge",
     ),
     "election finished, but the winner is already gone; no leader and no election": (
@@ -236,20 +236,20 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "ring-crash.txt",
     ),
     "snapshot and applied index not atomic": (
-        "inventory/test_store_file.py::test_unflushed_entries_are_reapplied_after_a_crash",
+        "inventory/store/test_store_file.py::test_unflushed_entries_are_reapplied_after_a_crash",
     ),
     "a replica stops unnoticed, because the cluster forgets it": (
-        "runtime/test_copies.py::test_lost_copy_delays_no_compaction_and_outlasts_a_snapshot",
+        "runtime/membership/test_copies.py::test_lost_copy_delays_no_compaction_and_outlasts_a_snapshot",
         "bug copy-forgotten",
         "bug copy-removed-early",
     ),
     "a promise too large for a datagram": (
-        "core/test_pitfalls_voters.py::test_largest_promise_fits_in_one_datagram",
+        "core/membership/test_pitfalls_voters.py::test_largest_promise_fits_in_one_datagram",
     ),
     "clients stuck on a server that has no quorum": (
-        "client/test_client_leader.py::test_client_leaves_a_leaderless_server_without_waiting_for_a_timeout",
-        "client/test_client_leader.py::test_leader_without_quorum_raises_no_quorum",
-        "server/test_client_handler.py::test_read_without_quorum_fails_with_no_quorum",
+        "client/routing/test_client_leader.py::test_client_leaves_a_leaderless_server_without_waiting_for_a_timeout",
+        "client/routing/test_client_leader.py::test_leader_without_quorum_raises_no_quorum",
+        "server/clients/test_client_handler.py::test_read_without_quorum_fails_with_no_quorum",
     ),
     "forged or replayed datagrams": (
         "wire/test_seal.py::test_seal_detects_any_flipped_bit",
@@ -267,7 +267,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a switch forgets the members of a multicast group": (
         "multicast/test_group.py::test_peer_that_loses_multicast_uses_its_link_and_later_rejoins",
-        "runtime/test_group_multicast.py::test_network_without_multicast_is_reported",
+        "runtime/network/test_group_multicast.py::test_network_without_multicast_is_reported",
     ),
     "gap repair takes half a second": (
         "wire/test_link.py::test_gap_is_requested_after_three_later_datagrams",
@@ -286,7 +286,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a pause of the event loop looks like a dead peer": (
         "core/test_pitfalls.py::test_follower_pause_is_not_mistaken_for_a_dead_leader",
-        "core/test_failure.py::test_local_pause_does_not_count_as_leader_silence",
+        "core/elections/test_failure.py::test_local_pause_does_not_count_as_leader_silence",
     ),
 }
 

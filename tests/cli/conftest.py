@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from command_line import CommandLine
+from support.cli.command_line import CommandLine
 from support.paused_loop import on_paused_loop
 
 from distinv.testing.processes import ServerProcesses

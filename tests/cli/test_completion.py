@@ -13,7 +13,7 @@ import pytest
 from distinv.cli.completion import SHELLS
 
 if TYPE_CHECKING:
-    from command_line import CommandLine
+    from support.cli.command_line import CommandLine
 
 _IN_BASH = """
 source "$1"

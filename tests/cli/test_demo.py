@@ -21,7 +21,7 @@ from distinv.cli.trials.demo_election import merge_logs, read_election
 from distinv.testing.processes import ServerFailed, ServerProcess
 
 if TYPE_CHECKING:
-    from command_line import CommandLine
+    from support.cli.command_line import CommandLine
 
 
 @pytest.mark.parametrize("transport", ["tcp", "udp"])

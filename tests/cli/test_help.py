@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from command_line import CommandLine
+from support.cli.command_line import CommandLine
 
 from distinv.cli.help import help_with_default
 from distinv.cli.main import main, make_parser

@@ -9,7 +9,7 @@ from pathlib import Path
 from threading import Timer
 
 import pytest
-from command_line import CommandLine, stocked
+from support.cli.command_line import CommandLine, stocked
 
 from distinv.client.session import ClientSession
 from distinv.client.traffic import Traffic

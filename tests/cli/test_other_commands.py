@@ -15,7 +15,7 @@ import pytest
 from distinv.wire.key_file import load_key
 
 if TYPE_CHECKING:
-    from command_line import CommandLine
+    from support.cli.command_line import CommandLine
 
 
 def test_keygen_prints_a_key(distinv: CommandLine) -> None:

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine
+from support.cli.command_line import CommandLine
 
 from distinv import InventoryStore
 from distinv._util import progress

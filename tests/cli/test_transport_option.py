@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 import pytest
-from command_line import CommandLine
+from support.cli.command_line import CommandLine
 
 from distinv import hookimpl
 from distinv.cli.main import make_parser

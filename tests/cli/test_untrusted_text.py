@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine, Ran
+from support.cli.command_line import CommandLine, Ran
 
 from distinv.cli import main as command
 from distinv.cli.output import LogFormatter, print_table

@@ -22,7 +22,7 @@ from distinv.testing.processes import ServerProcesses
 from distinv.web.app import OPERATIONS
 
 if TYPE_CHECKING:
-    from command_line import CommandLine
+    from support.cli.command_line import CommandLine
 
 SETTINGS = """
 seed = 1

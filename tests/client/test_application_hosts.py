@@ -20,7 +20,7 @@ import anyio
 import pytest
 from anyio.from_thread import start_blocking_portal
 from attrs import evolve
-from client_shop import GatedNetwork
+from support.client.client_shop import GatedNetwork
 from support.sweeps import sweep
 
 from distinv import Cluster, sync

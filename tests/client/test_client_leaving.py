@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from client_script import numbers, own_outcome, swallow
-from client_world import MILLISECOND, SECOND, VOID, World
+from support.client.client_script import numbers, own_outcome, swallow
+from support.client.client_world import MILLISECOND, SECOND, VOID, World
 
 from distinv.errors import OutcomeUnknown, TimedOut
 from distinv.wire.messages import Ping

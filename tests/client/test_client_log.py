@@ -6,7 +6,7 @@ import logging
 
 import anyio
 import pytest
-from client_world import SECOND, World
+from support.client.client_world import SECOND, World
 
 from distinv.client.availability import WARN_AFTER_US, ConnectionLog
 from distinv.testing import MemoryCluster, jumping_clock

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from client_world import FakeServer, World
+from support.client.client_world import FakeServer, World
 
 from distinv.api import query_builders
 from distinv.entry import NodeId

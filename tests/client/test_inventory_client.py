@@ -9,7 +9,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_shop import GatedNetwork
+from support.client.client_shop import GatedNetwork
 
 from distinv.api import calls
 from distinv.api.backend import backend_of

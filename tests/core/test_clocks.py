@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from core_harness import MS, CoreCluster
-from core_harness_server import EPOCH_US
+from support.core.core_harness import MS, CoreCluster
+from support.core.core_harness_server import EPOCH_US
 
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime, WallClock
 from distinv.entry import NodeId

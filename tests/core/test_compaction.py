@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from core_harness import MS, CoreCluster, Server, voter_set
+from support.core.core_harness import MS, CoreCluster, Server, voter_set
 
 from distinv.config import Limits
 from distinv.core import events

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from core_harness import log_of
 from hypothesis import given
 from hypothesis import strategies as st
+from support.core.core_harness import log_of
 
 from distinv.core.durability import Durability
 from distinv.core.events import LogMessage, Write

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from core_harness import CoreCluster, voter_set
+from support.core.core_harness import CoreCluster, voter_set
 
 from distinv.core.events import Installed
 from distinv.entry import Ballot, NodeId, Position

@@ -9,7 +9,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from core_harness import CLUSTER_ID, MS, CoreCluster, Server, command, log_of
+from support.core.core_harness import CLUSTER_ID, MS, CoreCluster, Server, command, log_of
 
 from distinv.config import Limits, Timing
 from distinv.core import events

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from core_harness import bootstrap_entry, log_of
 from hypothesis import given
 from hypothesis import strategies as st
+from support.core.core_harness import bootstrap_entry, log_of
 
 from distinv.config import Limits
 from distinv.core.events import InvariantBroken

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 import pytest
-from core_harness import MS, CoreCluster, Server
+from support.core.core_harness import MS, CoreCluster, Server
 
 from distinv.config import Limits, Timing
 from distinv.core import events

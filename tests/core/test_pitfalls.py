@@ -7,7 +7,7 @@ known pitfall to its test.
 from __future__ import annotations
 
 import pytest
-from core_harness import MS, CoreCluster, Server, command
+from support.core.core_harness import MS, CoreCluster, Server, command
 from support.sweeps import sweep
 
 from distinv.core import events, votes

@@ -11,7 +11,7 @@ seeds are regression tests:
 from __future__ import annotations
 
 import pytest
-from random_faults import RandomFaults
+from support.core.random_faults import RandomFaults
 from support.sweeps import sweep
 
 

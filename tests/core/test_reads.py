@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core_harness import MS, CoreCluster
+from support.core.core_harness import MS, CoreCluster
 
 from distinv.core import events
 from distinv.core.reads import ReadIndexRequests, ReadRounds

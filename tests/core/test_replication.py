@@ -5,7 +5,7 @@ eventually.
 from __future__ import annotations
 
 import pytest
-from core_harness import MS, CoreCluster, Server, command, log_of
+from support.core.core_harness import MS, CoreCluster, Server, command, log_of
 
 from distinv.config import Limits
 from distinv.core import events

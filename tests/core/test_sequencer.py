@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from core_harness import CoreCluster
+from support.core.core_harness import CoreCluster
 
 import distinv
 from distinv import config

@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
-from core_harness import MS, CoreCluster, Server
-from core_harness_server import EPOCH_US
+from support.core.core_harness import MS, CoreCluster, Server
+from support.core.core_harness_server import EPOCH_US
 from support.sweeps import sweep
 
 from distinv.config import Timing

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from core_harness import MS, CoreCluster, Server
-from core_harness_server import EPOCH_US
+from support.core.core_harness import MS, CoreCluster, Server
+from support.core.core_harness_server import EPOCH_US
 from support.core.other_clusters import is_over, meet
 
 from distinv.core import events

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from core_harness import MS, CoreCluster, Server, log_of
+from support.core.core_harness import MS, CoreCluster, Server, log_of
 from support.core.voter_changes import QUICK, has_voters, running_cluster
 
 from distinv.core import events

@@ -48,7 +48,7 @@ docs/extend/protocol.md
  9. Committed logs are prefixes of each other, and give equal states.
     core/test_invariants.py::test_invariant_9_follower_rejects_entries_that_would_leave_a_gap
     core/test_random_faults.py::test_cluster_recovers_from_random_faults
-    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+    inventory/history/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
 10. An acknowledged command survives, and takes effect once and in its client's order.
     core/test_invariants.py::test_invariant_10_acknowledged_commands_survive_leader_changes
     guarantees/test_at_most_once.py::test_command_without_a_key_is_applied_once_if_its_server_crashes_before_replying
@@ -58,16 +58,16 @@ docs/extend/protocol.md
     runtime/test_cluster.py::test_failing_disk_stops_only_its_own_server
     guarantees/test_checked.py::test_server_with_a_damaged_log_entry_repairs_itself
 12. A server that may have lost a promise or an entry gives up its id.
-    core/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
-    core/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
+    core/membership/test_disk_rollback.py::test_server_that_lost_acknowledged_entries_stops_participating
+    core/membership/test_disk_rollback.py::test_server_that_lost_only_its_promise_stops_participating
 
 distinv/wire/passing_over.py
  1. A newcomer passes over only a cluster that it has seen without a leader for a while.
-    server/test_namesakes.py::test_election_sends_no_newcomer_to_a_namesake
+    server/membership/test_namesakes.py::test_election_sends_no_newcomer_to_a_namesake
  2. It does so only for a namesake with a leader and data.
-    server/test_namesakes.py::test_newcomers_do_not_turn_to_a_namesake_without_data
+    server/membership/test_namesakes.py::test_newcomers_do_not_turn_to_a_namesake_without_data
  3. Whoever has used a cluster stays with it.
-    server/test_namesakes.py::test_whoever_has_used_a_cluster_stays_with_it
+    server/membership/test_namesakes.py::test_whoever_has_used_a_cluster_stays_with_it
 
 distinv/till/booking.py
  1. Booked units never exceed a receipt's lines.
@@ -117,42 +117,42 @@ distinv/checkout/settlement.py
 
 distinv/client/short_reads.py
  1. A read keeps its id on the link, and no answer completes another read.
-    server/test_short_reads.py::test_lost_short_read_is_repeated_on_the_link
-    server/test_short_reads.py::test_late_answer_does_not_complete_a_later_read
+    server/clients/test_short_reads.py::test_lost_short_read_is_repeated_on_the_link
+    server/clients/test_short_reads.py::test_late_answer_does_not_complete_a_later_read
  2. A short read obeys its deadline.
-    server/test_short_reads.py::test_short_read_ends_at_its_deadline
+    server/clients/test_short_reads.py::test_short_read_ends_at_its_deadline
  3. A short read goes only to a server that has passed the history check.
-    server/test_short_reads.py::test_settled_server_that_has_not_been_checked_gets_no_short_read
+    server/clients/test_short_reads.py::test_settled_server_that_has_not_been_checked_gets_no_short_read
 
 distinv/client/lending.py
  1. The loop runs nothing while it offers the session.
-    client/test_lending_invariants.py::test_loop_runs_no_job_while_a_caller_is_inside_the_session
+    client/threads/test_lending_invariants.py::test_loop_runs_no_job_while_a_caller_is_inside_the_session
  2. A caller never touches the event loop. The test runs in asyncio's debug mode.
-    client/test_lending.py::test_calls_run_on_the_callers_thread
+    client/threads/test_lending.py::test_calls_run_on_the_callers_thread
  3. An interrupted caller leaves no lock locked, and only one thread owns the session.
-    client/test_lending.py::test_link_resets_are_still_counted_after_ctrl_c
-    client/test_lending.py::test_threads_that_share_a_client_get_their_own_results
+    client/threads/test_lending.py::test_link_resets_are_still_counted_after_ctrl_c
+    client/threads/test_lending.py::test_threads_that_share_a_client_get_their_own_results
  4. The loop continues every call that has not succeeded.
-    client/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
+    client/threads/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
  5. A damaged session is replaced, and its call is repeated under the same number.
-    client/test_lending_invariants.py::test_command_whose_caller_stops_inside_the_session_is_applied_once
+    client/threads/test_lending_invariants.py::test_command_whose_caller_stops_inside_the_session_is_applied_once
  6. A caller sends only a first attempt, and opens no session.
-    client/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
-    client/test_lending_invariants.py::test_caller_leaves_the_opening_of_a_session_to_the_loop
+    client/threads/test_lending.py::test_caller_leaves_second_attempt_to_the_loop
+    client/threads/test_lending_invariants.py::test_caller_leaves_the_opening_of_a_session_to_the_loop
 
 distinv/client/stream.py
  1. A number that has been sent is never reused.
     client/test_client_leaving.py::test_client_sends_a_cancellation_if_a_sent_command_is_cancelled
-    client/test_client_outcome.py::test_command_that_never_reaches_the_log_raises_unavailable
+    client/calls/test_client_outcome.py::test_command_that_never_reaches_the_log_raises_unavailable
  2. An attempt stays unresolved until a reply names it.
-    client/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown
+    client/calls/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown
 
 distinv/core/bootstrap.py
  1. Fewer than twice the expected servers never found two clusters.
-    core/test_bootstrap_schedules.py::test_fewer_than_twice_the_expected_servers_never_form_two_clusters
+    core/membership/test_bootstrap_schedules.py::test_fewer_than_twice_the_expected_servers_never_form_two_clusters
  2. Servers that reach each other end in one cluster.
-    core/test_bootstrap.py::test_bootstrap_works_in_any_start_order
-    core/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists
+    core/membership/test_bootstrap.py::test_bootstrap_works_in_any_start_order
+    core/membership/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists
 
 distinv/core/pacing.py
  1. A held entry is sent in time, and sooner if a fast follower fails.
@@ -168,41 +168,41 @@ distinv/core/pacing.py
 
 distinv/files/booking/marks.py
  1. Only the importer's own commands have marks.
-    files/test_import_marks.py::test_note_of_a_return_does_not_restock_it_twice
+    files/booking/test_import_marks.py::test_note_of_a_return_does_not_restock_it_twice
  2. A row's text is never read as a fact.
-    files/test_import_marks.py::test_note_does_not_give_an_order_a_day
+    files/booking/test_import_marks.py::test_note_does_not_give_an_order_a_day
 
 distinv/inventory/database/table.py
  1. A read returns exactly the written rows, or raises StoreDamaged.
-    inventory/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
+    inventory/store/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
  2. A write never hides damage.
-    inventory/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
+    inventory/store/test_checked_table.py::test_damaged_table_returns_no_wrong_row_even_after_more_writes
  3. The rows up to `Summary.last` have checksums.
-    inventory/test_table_conversion.py::test_rows_up_to_the_last_converted_one_are_checked
+    inventory/store/test_table_conversion.py::test_rows_up_to_the_last_converted_one_are_checked
 
 distinv/inventory/ledger/inheritance_index.py
  1. Every reversal in the indexed range is listed under its references.
-    inventory/test_inheritance_index.py::test_random_histories_list_every_reversal
+    inventory/history/test_inheritance_index.py::test_random_histories_list_every_reversal
  2. A crash loses no entry.
-    inventory/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
-    inventory/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
+    inventory/history/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
+    inventory/history/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
  3. A reversal builds on the entries of its originals.
-    inventory/test_inheritance_index.py::test_page_needs_no_search_even_for_an_unwritten_undo
+    inventory/history/test_inheritance_index.py::test_page_needs_no_search_even_for_an_unwritten_undo
  4. Neither an outcome nor the digest depends on the index.
-    inventory/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
-    inventory/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
+    inventory/history/test_inheritance_index.py::test_backfill_survives_crashes_and_leaves_the_digest_alone
+    inventory/history/test_inheritance_index.py::test_damaged_index_fails_a_page_but_no_undo
 
 distinv/inventory/state/horizon.py
  1. Archived history is absent at once, even while its rows remain.
-    inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
+    inventory/history/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
  2. No live key belongs to an archived command.
-    inventory/test_archiving.py::test_live_keys_prevent_archiving
+    inventory/history/test_archiving.py::test_live_keys_prevent_archiving
  3. The opening balances and the remaining rows give the current state.
-    inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
-    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+    inventory/history/test_archiving.py::test_archived_things_are_gone_before_their_rows_are
+    inventory/history/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
  4. Rows are removed in bounded steps that depend only on the log.
-    inventory/test_archiving.py::test_step_counts_the_work_of_adding_to_a_large_stocktake
-    inventory/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
+    inventory/history/test_archiving.py::test_step_counts_the_work_of_adding_to_a_large_stocktake
+    inventory/history/test_archiving.py::test_servers_agree_whatever_their_blocks_and_restarts
 
 distinv/partitions/finishing.py
  1. The primary's final state is the only decision.
@@ -219,7 +219,7 @@ distinv/runtime/journal_repair.py
  1. A server keeps its id only with its true promise and log.
     storage/test_remains.py::test_server_keeps_its_id_only_with_its_true_promise_and_log
  2. Any other server changes no file until it may rejoin.
-    runtime/test_doubtful_files.py::test_server_with_a_lost_journal_changes_no_file_while_it_is_alone
+    runtime/data_dir/test_doubtful_files.py::test_server_with_a_lost_journal_changes_no_file_while_it_is_alone
 
 distinv/server/admin/switch_requests.py
  1. A switch is appended only if all members can read it and all voters have the plugins.
@@ -235,19 +235,19 @@ distinv/server/admin/switch_requests.py
 
 distinv/server/applier.py
  1. No response relies on the commit index.
-    server/test_deferred_apply.py::test_read_waits_for_lagging_store
-    server/test_deferred_apply.py::test_new_leader_serves_only_after_its_store_has_caught_up
-    server/test_deferred_apply.py::test_status_shows_that_a_follower_has_unapplied_entries
+    server/store/test_deferred_apply.py::test_read_waits_for_lagging_store
+    server/store/test_deferred_apply.py::test_new_leader_serves_only_after_its_store_has_caught_up
+    server/store/test_deferred_apply.py::test_status_shows_that_a_follower_has_unapplied_entries
  2. Only an idle follower that has a leader defers applying.
-    server/test_deferred_apply.py::test_follower_defers_applying_only_if_it_has_a_leader
-    server/test_deferred_apply.py::test_follower_applies_entries_immediately_while_serving_a_client
-    server/test_deferred_apply.py::test_follower_applies_entries_immediately_during_a_read_barrier
+    server/store/test_deferred_apply.py::test_follower_defers_applying_only_if_it_has_a_leader
+    server/store/test_deferred_apply.py::test_follower_applies_entries_immediately_while_serving_a_client
+    server/store/test_deferred_apply.py::test_follower_applies_entries_immediately_during_a_read_barrier
  3. Deferral ends after one heartbeat.
-    server/test_deferred_apply.py::test_deferred_entry_is_applied_on_time_without_traffic
+    server/store/test_deferred_apply.py::test_deferred_entry_is_applied_on_time_without_traffic
  4. Deferral ends earlier under heavy load.
-    server/test_deferred_apply.py::test_follower_does_not_defer_a_large_backlog
+    server/store/test_deferred_apply.py::test_follower_does_not_defer_a_large_backlog
  5. A batch ends wherever the server must act.
-    server/test_deferred_apply.py::test_batch_of_entries_ends_where_the_leader_took_a_sample
+    server/store/test_deferred_apply.py::test_batch_of_entries_ends_where_the_leader_took_a_sample
 
 distinv/server/log/cluster_settings.py
  1. A limit changes only to a value that a user has named.
@@ -271,10 +271,10 @@ distinv/server/log/multicaster.py
 
 distinv/core/late_nominations.py
  1. An election that leaves its work to the watchdog is named.
-    core/test_late_nominations.py::test_third_late_nomination_of_five_causes_a_warning
-    core/test_late_nominations.py::test_idle_election_is_named_by_the_winner_at_once
+    core/elections/test_late_nominations.py::test_third_late_nomination_of_five_causes_a_warning
+    core/elections/test_late_nominations.py::test_idle_election_is_named_by_the_winner_at_once
  2. A plugin is not blamed for other delays.
-    core/test_late_nominations.py::test_election_is_not_blamed_for_other_delays
+    core/elections/test_late_nominations.py::test_election_is_not_blamed_for_other_delays
 
 distinv/server/log/running_plugins.py
  1. A server runs the plugins that its applied state selects.
@@ -291,38 +291,38 @@ distinv/server/log/running_plugins.py
 
 distinv/server/peers/stop_safety.py
  1. A server is not ready while it needs a snapshot.
-    server/test_stop_safety.py::test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small
+    server/membership/test_stop_safety.py::test_voter_that_needs_a_snapshot_is_not_ready_although_its_lag_is_small
  2. A server that does not vote in every set is ready only if each set has a spare.
-    server/test_stop_safety.py::test_new_voter_waits_until_the_others_know_that_its_vote_is_committed
-    server/test_spare_voters.py::test_only_the_learner_is_not_ready_while_one_of_three_voters_is_down
+    server/membership/test_stop_safety.py::test_new_voter_waits_until_the_others_know_that_its_vote_is_committed
+    server/membership/test_spare_voters.py::test_only_the_learner_is_not_ready_while_one_of_three_voters_is_down
  3. The leader of three or more running voters is ready only if each set has a spare.
-    server/test_spare_voters.py::test_only_the_leader_is_not_ready_while_two_of_five_voters_are_down
+    server/membership/test_spare_voters.py::test_only_the_leader_is_not_ready_while_two_of_five_voters_are_down
  4. The leader is ready only if another voter reaches a majority without it.
-    server/test_contacts.py::test_only_the_leader_is_not_ready_if_its_followers_cannot_meet
+    server/membership/test_contacts.py::test_only_the_leader_is_not_ready_if_its_followers_cannot_meet
  5. A voter that has just started is not ready until it has heard from the others.
-    server/test_contacts.py::test_restart_of_a_follower_does_not_hide_a_cut
+    server/membership/test_contacts.py::test_restart_of_a_follower_does_not_hide_a_cut
 
 distinv/core/abstention.py
  1. A removal is confirmed only after it is saved.
-    core/test_reconfiguration.py::test_removal_is_confirmed_only_after_it_is_saved
+    core/membership/test_reconfiguration.py::test_removal_is_confirmed_only_after_it_is_saved
  2. A saved removal ends only with a promotion.
-    core/test_reconfiguration.py::test_removal_outlasts_restarts_until_a_promotion
+    core/membership/test_reconfiguration.py::test_removal_outlasts_restarts_until_a_promotion
 
 distinv/server/peers/copies.py
  1. A copy stays watched until it is removed, promoted or replaced.
-    runtime/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
+    runtime/membership/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
  2. A copy is credited only with entries that it has stored.
-    runtime/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
+    runtime/membership/test_copies.py::test_restarted_cluster_knows_that_its_copy_lacks_entries
  3. A removal is confirmed only after a majority has saved it.
-    runtime/test_copies.py::test_removal_of_a_copy_waits_until_a_majority_has_saved_it
+    runtime/membership/test_copies.py::test_removal_of_a_copy_waits_until_a_majority_has_saved_it
 
 distinv/server/peers/affiliation.py
  1. A directory that has been part of a cluster founds no other, and joins no other.
-    runtime/test_affiliation.py::test_server_that_was_fetching_its_first_snapshot_founds_no_cluster
-    runtime/test_affiliation.py::test_server_without_data_does_not_join_another_cluster_of_its_name
+    runtime/data_dir/test_affiliation.py::test_server_that_was_fetching_its_first_snapshot_founds_no_cluster
+    runtime/data_dir/test_affiliation.py::test_server_without_data_does_not_join_another_cluster_of_its_name
  2. A server names its former ids, whose votes then go to running servers.
-    core/test_replaced.py::test_server_takes_over_the_vote_of_its_former_id
-    runtime/test_affiliation.py::test_rejoined_server_votes_again_although_all_names_are_equal
+    core/membership/test_replaced.py::test_server_takes_over_the_vote_of_its_former_id
+    runtime/data_dir/test_affiliation.py::test_rejoined_server_votes_again_although_all_names_are_equal
 
 distinv/server/signs_of_life.py
  1. Signs of life leave the store and the node alone.
@@ -336,32 +336,32 @@ distinv/server/signs_of_life.py
 
 distinv/server/store/repair.py
  1. A server with a lost store is withdrawn and applies nothing. An outvoted store stays lost.
-    server/test_repair_invariants.py::test_server_with_a_lost_store_is_withdrawn_and_applies_nothing
-    runtime/test_store_repair.py::test_outvoted_store_never_returns_after_a_crash_during_its_repair
+    server/store/test_repair_invariants.py::test_server_with_a_lost_store_is_withdrawn_and_applies_nothing
+    runtime/data_dir/test_store_repair.py::test_outvoted_store_never_returns_after_a_crash_during_its_repair
  2. A damaged server withdraws only while an intact one can take over.
-    server/test_repair.py::test_withdrawn_leader_hands_over_without_waiting_for_its_repair
-    server/test_repair.py::test_cluster_keeps_selling_if_every_server_has_damaged_history
+    server/store/test_repair.py::test_withdrawn_leader_hands_over_without_waiting_for_its_repair
+    server/store/test_repair.py::test_cluster_keeps_selling_if_every_server_has_damaged_history
  3. A store is replaced only by a snapshot that has passed its check.
-    server/test_repair_invariants.py::test_damaged_store_stays_in_place_while_no_snapshot_passes_its_check
+    server/store/test_repair_invariants.py::test_damaged_store_stays_in_place_while_no_snapshot_passes_its_check
  4. A repair keeps the promise and the journal, and the server catches up before it serves.
-    server/test_repair.py::test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal
-    server/test_repair_invariants.py::test_repaired_server_stays_withdrawn_until_it_has_applied_its_journal_again
-    server/test_repair_invariants.py::test_reopened_store_serves_only_after_it_has_applied_the_journal_again
+    server/store/test_repair.py::test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal
+    server/store/test_repair_invariants.py::test_repaired_server_stays_withdrawn_until_it_has_applied_its_journal_again
+    server/store/test_repair_invariants.py::test_reopened_store_serves_only_after_it_has_applied_the_journal_again
  5. A damaged, lost or disputed store is not copied.
-    server/test_repair_invariants.py::test_server_that_knows_of_its_damage_gives_no_snapshot
-    server/test_repair.py::test_tie_is_not_decided_by_a_copy_of_one_side
+    server/store/test_repair_invariants.py::test_server_that_knows_of_its_damage_gives_no_snapshot
+    server/store/test_repair.py::test_tie_is_not_decided_by_a_copy_of_one_side
  6. A command is rejected for damage only if nobody can apply its entry.
-    server/test_repair.py::test_call_that_meets_damage_on_the_leader_is_answered_correctly
-    server/test_repair.py::test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry
+    server/store/test_repair.py::test_call_that_meets_damage_on_the_leader_is_answered_correctly
+    server/store/test_repair.py::test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry
  7. Only a server's own check marks its store, and a full check clears the mark.
-    server/test_repair_invariants.py::test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender
-    runtime/test_doubtful_files.py::test_full_check_clears_the_mark_of_a_passing_read_error
+    server/store/test_repair_invariants.py::test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender
+    runtime/data_dir/test_doubtful_files.py::test_full_check_clears_the_mark_of_a_passing_read_error
 
 distinv/server/store/retention.py
  1. The log is held for a lagging server that keeps reporting.
-    server/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
+    server/store/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
  2. The held entries are bounded by a limit and by the free space.
-    server/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
+    server/store/test_repair_invariants.py::test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound
 
 distinv/sharedlog/api.py
  1. Order. With `--all`, the same suite runs on PostgreSQL and NATS.

@@ -4,8 +4,8 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from inventory_kit import BALLOT, START_US, Log, outcome
-from till_log import TillLog
+from support.inventory.inventory_kit import BALLOT, START_US, Log, outcome
+from support.inventory.till_log import TillLog
 
 from distinv import InvalidRequest, StoreDamaged, calls
 from distinv.api import query_builders as queries

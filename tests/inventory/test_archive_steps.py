@@ -4,7 +4,7 @@ from contextlib import closing
 from unittest.mock import patch
 
 import pytest
-from history_kit import IMPOSSIBLE, History, receive
+from support.inventory.history_kit import IMPOSSIBLE, History, receive
 
 from distinv import UnknownCount, UnknownReservation, calls
 from distinv.api import query_builders

@@ -6,7 +6,7 @@ Each test covers a bug that could stop every server of a cluster or make one ser
 from __future__ import annotations
 
 import pytest
-from inventory_kit import VOTERS, CheckedStore, Log
+from support.inventory.inventory_kit import VOTERS, CheckedStore, Log
 
 from distinv.api import calls
 from distinv.config import Limits

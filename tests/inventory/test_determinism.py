@@ -12,7 +12,7 @@ import pytest
 SCRIPT = """
 import hashlib, sys
 sys.path[:0] = [{here!r}, {tests!r}]
-from inventory_kit import Log
+from support.inventory.inventory_kit import Log
 from distinv.api import query_builders
 from distinv.api import calls
 from distinv.model import Line

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from attrs import evolve, fields_dict, frozen
-from inventory_kit import DAY_US, Log
+from support.inventory.inventory_kit import DAY_US, Log
 
 from distinv import ConfigError, InvalidRequest, InventoryStore, calls
 from distinv.config import NO_KEY_LIMIT, SECOND, Limits, SharedLimits

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from inventory_kit import CheckedStore
+from support.inventory.inventory_kit import CheckedStore
 
 from distinv.api import calls
 from distinv.errors import (

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from attrs import evolve
-from inventory_kit import DAY_US, START_US, CheckedStore, Log, outcome
+from support.inventory.inventory_kit import DAY_US, START_US, CheckedStore, Log, outcome
 
 from distinv.api import calls
 from distinv.config import Limits

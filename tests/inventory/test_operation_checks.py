@@ -1,8 +1,8 @@
 """The checks and side effects of stock and catalog operations, each at its boundary."""
 
 import pytest
-from inventory_kit import outcome
-from till_log import TillLog, kinds_in
+from support.inventory.inventory_kit import outcome
+from support.inventory.till_log import TillLog, kinds_in
 
 from distinv import calls
 from distinv.api import query_builders as queries

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_kit import BALLOT, START_US, Log
+from support.inventory.inventory_kit import BALLOT, START_US, Log
 
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call

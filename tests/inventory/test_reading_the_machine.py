@@ -1,8 +1,8 @@
 """Reads from the state machine: queries, hints, digests and checks for damage."""
 
 import pytest
-from inventory_kit import VOTERS, Log
-from till_log import TillLog
+from support.inventory.inventory_kit import VOTERS, Log
+from support.inventory.till_log import TillLog
 
 from distinv import StoreDamaged, calls
 from distinv.api import query_builders as queries

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from every_rejection import ACCEPTED_COUNT, LIMITS, commands
-from inventory_kit import Log, outcome
+from support.inventory.every_rejection import ACCEPTED_COUNT, LIMITS, commands
+from support.inventory.inventory_kit import Log, outcome
 
 from distinv import InventoryStore
 from distinv.api import calls

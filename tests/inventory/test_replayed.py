@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore, intercept
+from support.inventory.inventory_kit import CheckedStore, intercept
 
 from distinv.errors import NoLeader, OutcomeUnknown, ReservationClosed, ReservationExpired
 from distinv.inventory.protocol.queries import CountsQuery, ReservationsQuery

@@ -6,7 +6,7 @@ import math
 
 import pytest
 from attrs import evolve, fields
-from inventory_kit import Log, outcome
+from support.inventory.inventory_kit import Log, outcome
 
 from distinv import InventoryStore
 from distinv.api import calls

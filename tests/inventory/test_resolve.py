@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from inventory_kit import DAY_US, CheckedStore, Clock, Log
+from support.inventory.inventory_kit import DAY_US, CheckedStore, Clock, Log
 
 from distinv.api import calls, query_builders
 from distinv.api.values import Resolution

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import pytest
 from attrs import evolve
-from inventory_kit import START_US, Log, outcome
-from reference_model_kit import LIMITS, Workload
+from support.inventory.inventory_kit import START_US, Log, outcome
+from support.inventory.reference_model_kit import LIMITS, Workload
 from support.sweeps import sweep
 
 from distinv.api import query_builders

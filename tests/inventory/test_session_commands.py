@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from inventory_kit import DAY_US, Log, outcome
+from support.inventory.inventory_kit import DAY_US, Log, outcome
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from till_log import TillLog, kinds_in
+from support.inventory.till_log import TillLog, kinds_in
 
 from distinv import calls
 from distinv.inventory.apply.transaction import applies

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore
+from support.inventory.inventory_kit import CheckedStore
 
 import distinv
 import distinv.sync

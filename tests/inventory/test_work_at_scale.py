@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 from attrs import define, evolve
-from inventory_kit import DAY_US, START_US, Clock
 from msgspec.structs import replace
-from work_meter import counted_work
+from support.inventory.inventory_kit import DAY_US, START_US, Clock
+from support.inventory.work_meter import counted_work
 
 from distinv import InventoryStore, calls
 from distinv.api.backend import backend_of

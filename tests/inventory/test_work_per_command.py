@@ -1,8 +1,8 @@
 """The bounds on the work of one command or entry, and the history rows that take what is left."""
 
 import pytest
-from inventory_kit import START_US
-from till_log import TillLog, kinds_in
+from support.inventory.inventory_kit import START_US
+from support.inventory.till_log import TillLog, kinds_in
 
 from distinv import calls
 from distinv.config import SECOND

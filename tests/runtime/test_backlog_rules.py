@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 from msgspec.structs import replace
-from stopped_server_kit import SOLE, THREE, Log
+from support.runtime.stopped_server_kit import SOLE, THREE, Log
 
 from distinv import ConfigError, InventoryStore, StorageError, calls
 from distinv.inventory.database.contents import EMPTY_STATE

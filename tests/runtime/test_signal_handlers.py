@@ -12,8 +12,8 @@ from unittest.mock import Mock
 
 import anyio
 import pytest
-from stopped_server_kit import Log
 from support.file_cluster import FileCluster, running
+from support.runtime.stopped_server_kit import Log
 from support.virtual_time import both_loops
 
 from distinv import InventoryStore, StorageError, calls

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 from attrs import evolve
-from virtual_cluster import MS, Till, first_entry
+from support.server.virtual_cluster import MS, Till, first_entry
 
 from distinv.api import calls, query_builders
 from distinv.config import SECOND, Config, Limits

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from virtual_cluster import VirtualCluster
+from support.server.virtual_cluster import VirtualCluster
 
 from distinv.api import calls
 from distinv.wire.codec import encode

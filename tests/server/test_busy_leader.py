@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from virtual_cluster import MS, VirtualCluster
+from support.server.virtual_cluster import MS, VirtualCluster
 
 from distinv import calls
 from distinv.server.signs_of_life import signs_of_life

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 from attrs import define
-from virtual_cluster import log_of, new_network, start
+from support.server.virtual_cluster import log_of, new_network, start
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits

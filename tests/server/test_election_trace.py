@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 import pytest
-from virtual_cluster import MS, VirtualCluster
+from support.server.virtual_cluster import MS, VirtualCluster
 
 from distinv.election.bully import Bully
 from distinv.server import election_trace

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
-from virtual_cluster import log_of, new_network, start
+from support.server.virtual_cluster import log_of, new_network, start
 
 from distinv.config import Limits
 from distinv.core import events

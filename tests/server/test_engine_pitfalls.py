@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from virtual_cluster import log_of, new_network, start
+from support.server.virtual_cluster import log_of, new_network, start
 
 MINUTE_US = 60_000_000
 

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 from support.chain_multicast import Chain, FixedChain
-from virtual_cluster import MS, Till, first_entry
+from support.server.virtual_cluster import MS, Till, first_entry
 
 from distinv.api import calls
 from distinv.config import SECOND, Config, Limits, Timing

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from virtual_cluster import log_of, new_network, start
+from support.server.virtual_cluster import log_of, new_network, start
 
 from distinv.config import Limits
 from distinv.core.sequencer import LimitOptions

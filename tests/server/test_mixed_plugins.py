@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 import pytest
-from virtual_cluster import MS, VirtualCluster, status
+from support.server.virtual_cluster import MS, VirtualCluster, status
 
 from distinv.api import calls
 from distinv.core import follower

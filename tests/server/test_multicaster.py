@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import pytest
-from partial_context import partial_context
+from support.server.partial_context import partial_context
 
 from distinv.config import Limits, Timing
 from distinv.core import events

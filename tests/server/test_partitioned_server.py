@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from support.server.virtual_cluster import VirtualCluster, level_of, status
 from support.sweeps import sweep
-from virtual_cluster import VirtualCluster, level_of, status
 
 from distinv.api import calls, query_builders
 from distinv.errors import Unavailable

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from support.server.virtual_cluster import MS, VirtualCluster
 from support.sweeps import sweep
-from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
 from distinv.cli.doctor.diagnosis import diagnose

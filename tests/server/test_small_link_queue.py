@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from virtual_cluster import MS, VirtualCluster
+from support.server.virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits

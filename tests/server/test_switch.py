@@ -11,8 +11,8 @@ from typing import Any, NoReturn
 
 import pytest
 from attrs import evolve
+from support.server.virtual_cluster import MS, Till, VirtualCluster, status
 from support.sweeps import sweep
-from virtual_cluster import MS, Till, VirtualCluster, status
 
 from distinv.api import calls
 from distinv.core import events

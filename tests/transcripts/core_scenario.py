@@ -10,10 +10,10 @@ from typing import Any
 
 import attrs
 import words
-from core_harness import CoreCluster, Held, Server, voter_set
 from record import TIMEOUT_MS, Record, settle
 from recorder import Recorder, commands_of
 from script import ScriptError, duration_ms, duration_us, expect
+from support.core.core_harness import CoreCluster, Held, Server, voter_set
 from words import letter, node_of
 
 from distinv.config import Limits, Timing

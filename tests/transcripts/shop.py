@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from core_builders import bootstrap_entry
 from record import Record
+from support.core.core_builders import bootstrap_entry
 from words import TILL, letter
 
 from distinv.core.node import Node

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from core_harness import CLUSTER_ID, CoreCluster, Server
-
 from distinv.core import events
 from distinv.core.dissolution import successor_cluster
+from support.core.core_harness import CLUSTER_ID, CoreCluster, Server
 
 LOWER, HIGHER = CLUSTER_ID - 1, CLUSTER_ID + 1
 

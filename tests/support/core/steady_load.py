@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from core_harness import MS, CoreCluster
+from support.core.core_harness import MS, CoreCluster
 
 
 def repeat_every(cluster: CoreCluster, every_ms: int, what: Callable[[int], None]) -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from attrs import evolve
-from core_harness import MS, CoreCluster, Server, voter_set
 
 from distinv.config import Timing
 from distinv.entry import NodeId, encode_voters
+from support.core.core_harness import MS, CoreCluster, Server, voter_set
 
 QUICK = Timing(autopilot_us=100 * MS, promote_after_us=300 * MS, evict_after_us=5_000 * MS)
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from history_kit import History, receive
-
 from distinv import calls
 from distinv.api import query_builders
 from distinv.api.watching import Watch
+from support.inventory.history_kit import History, receive
 
 
 def ledger(history, **filters):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from virtual_cluster import log_of, new_network, start
-
 from distinv.credentials import make_claims
 from distinv.entry import NodeId
 from distinv.testing.virtual_hosts import Server
@@ -11,6 +9,7 @@ from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.events import Incoming
 from distinv.wire.keyring import ClusterSeal
 from distinv.wire.messages import Message
+from support.server.virtual_cluster import log_of, new_network, start
 
 TILL = make_claims("till-7", "office")
 WHERE = ("10.0.0.9", 4000)

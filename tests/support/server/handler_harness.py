@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from attrs import Factory, define
-from partial_context import partial_context
 
 from distinv.config import Limits
 from distinv.entry import ORIGIN, NodeId, Position
@@ -15,6 +14,7 @@ from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import LeadershipView
 from distinv.wire.batch import CloseSession, ClusterSettings, LogCommand, OpenCommand, session_id
 from distinv.wire.messages import Request, RequestNotAppended
+from support.server.partial_context import partial_context
 
 TILL, OTHER = NodeId(100), NodeId(101)
 LEADER = NodeId(1)

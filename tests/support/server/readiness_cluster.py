@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from virtual_cluster import MS, CheckedServer, VirtualCluster
-
 from distinv.api import calls
 from distinv.core.quorum import is_quorum
 from distinv.runtime.instrumentation import tick_of
 from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing.virtual_hosts import Server
+from support.server.virtual_cluster import MS, CheckedServer, VirtualCluster
 
 
 class ReadinessCluster(VirtualCluster):

@@ -1,0 +1,118 @@
+"""Tests for `distinv count`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from support.cli.command_line import stocked
+
+if TYPE_CHECKING:
+    from support.cli.command_line import CommandLine
+
+
+def opened(shop: CommandLine, *arguments: str) -> str:
+    """Open a stocktake, and return its id."""
+    ran = shop("count", "open", *arguments, "--json")
+    assert ran.status == 0
+    return str(ran.json["id"])
+
+
+def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> None:
+    stocked(shop, "cnt-1")
+    stocked(shop, "cnt-2")
+    ran = shop("count", "open", "--reference", "shelf 7")
+    number = ran.out.split()[1]
+    assert ran.out == (
+        f"stocktake {number} at main is open: distinv count record {number} SKU=COUNTED …\n"
+    )
+    recorded = shop("count", "record", number, "cnt-1=8", "cnt-2=0", "--json").json
+    assert recorded["lines"][0].pop("counted_at").endswith("+00:00")
+    assert recorded["lines"][0] == {
+        "sku": "cnt-1",
+        "counted": 8,
+        "expected": 10,
+        "variance": -2,
+        "superseded": False,
+    }
+    assert shop("ship", "cnt-1=3").status == 0
+    title, head, _, *rows = shop("count", "show", number).out.splitlines()
+    assert title == f"stocktake {number} at main is open"
+    assert [row.split() for row in (head, *rows)] == [
+        ["sku", "expected", "counted", "variance"],
+        ["cnt-1", "10", "8", "-2"],
+        ["cnt-2", "10", "0", "-10"],
+    ]
+    applied = shop("count", "apply", number, "--json").json
+    assert [level["on_hand"] for level in applied["levels"]] == [5, 0]
+    assert shop("count", "show", number, "--json").json["state"] == "applied"
+
+
+def test_count_apply_releases_reservations_only_on_request(shop: CommandLine) -> None:
+    stocked(shop, "way-1")
+    held = str(shop("reserve", "way-1=10", "--json").json["id"])
+    number = opened(shop)
+    shop("count", "record", number, "way-1=9")
+    rejected = shop("count", "apply", number, "--json")
+    assert rejected.status == 1
+    assert rejected.json["error"]["shortages"] == [
+        {"sku": "way-1", "location": "main", "requested": 1, "available": 0}
+    ]
+    assert "--release-held" in rejected.err
+    applied = shop("count", "apply", number, "--release-held")
+    assert applied.status == 0
+    assert [held, "released", "way-1"] == applied.out.splitlines()[-1].split()[:3]
+
+
+def test_count_apply_never_releases_committed_reservations(shop: CommandLine) -> None:
+    stocked(shop, "firm-1")
+    shop("commit", str(shop("reserve", "firm-1=8", "--json").json["id"]))
+    number = opened(shop)
+    shop("count", "record", number, "firm-1=7")
+    rejected = shop("count", "apply", number, "--release-held", "--json")
+    assert rejected.status == 1
+    error = rejected.json["error"]
+    assert error["code"] == "count_below_committed"
+    assert error["shortages"][0]["available"] == 2
+    assert "recount the items" in rejected.err
+
+
+def test_count_list_includes_discarded_stocktakes(shop: CommandLine) -> None:
+    shop("locations", "put", "cellar")
+    first, second = opened(shop, "--location", "cellar"), opened(shop)
+    assert shop("count", "discard", first).status == 0
+    listed = shop("count", "list", "--limit", "0", "--json").json["counts"]
+    assert [(str(each["id"]), each["location"], each["state"]) for each in listed[-2:]] == [
+        (first, "cellar", "discarded"),
+        (second, "main", "open"),
+    ]
+    assert "discarded" in shop("count", "list", "--limit", "0").out
+    over = shop("count", "record", first, "x=1")
+    assert over.status == 1
+    assert f"Stocktake {first} was discarded at seq" in over.err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "status", "text"),
+    [
+        (("record", "1"), 2, "required: SKU=COUNTED"),
+        (("record", "a=1", "b=1"), 2, "argument ID: 'a=1' is not a whole number"),
+        (("record", "1", "a=-1"), 2, "from 0 to"),
+        (("record", "1", "a=some"), 2, "'some' for a is not a whole number"),
+        (("show", "1000000"), 1, "1000000: list stocktakes with `distinv count list`."),
+        (("open", "--location", "moon"), 1, "create it with `distinv locations put` first."),
+    ],
+)
+def test_count_reports_invalid_arguments(
+    shop: CommandLine, arguments: tuple[str, ...], status: int, text: str
+) -> None:
+    ran = shop("count", *arguments)
+    assert ran.status == status
+    assert text in ran.err.splitlines()[-1]
+
+
+def test_count_lists_its_subcommands_for_an_unknown_one(shop: CommandLine) -> None:
+    ran = shop("count", "close")
+    assert ran.status == 2
+    message = ran.err.splitlines()[-1].replace("'", "")  # Only some Pythons quote the choices.
+    assert "invalid choice: close (choose from open, record" in message

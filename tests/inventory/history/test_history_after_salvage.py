@@ -1,0 +1,50 @@
+"""Counts and reversals do not rely on the history before a salvage, which may have gaps."""
+
+import pytest
+from support.inventory.history_kit import History, count, receive, reverse, sell
+
+from distinv import calls
+from distinv.inventory.protocol.rejections import Reason
+
+
+@pytest.fixture
+def shop(tmp_path):
+    shop = History(path=tmp_path / "store")
+    yield shop
+    shop.machine.close()
+
+
+def lose(seq):
+    return f"DELETE FROM ledger WHERE seq = {seq}"
+
+
+def test_counts_begin_at_the_salvage(shop):
+    lost = shop.run(calls.receive({"CUP": 1}))
+    counted = shop.run(count(7))
+    shop.run(calls.put_item("CUP"))
+    before, then = shop.moment(-1), shop.moment(1)
+    shop.salvage(lose(lost))
+    assert shop.rejection(reverse(lost)) == Reason.SEQ_LOST
+    assert shop.rejection(reverse(counted)) == Reason.HISTORY_MISSING
+    shop.run(sell(1))
+    assert shop.rejection(count(5, before)) == Reason.HISTORY_MISSING
+    shop.run(count(5, then))
+    assert shop.mugs() == 4
+
+
+def test_nothing_is_reversed_if_the_record_of_earlier_reversals_is_incomplete(shop):
+    lost = shop.run(reverse(shop.run(receive(1))))
+    sale = shop.run(sell(2))
+    shop.salvage(lose(lost), "DELETE FROM reversals")
+    assert shop.rejection(reverse(sale, reason="returned")) == Reason.SEQ_LOST
+    shop.run(reverse(shop.run(sell(2)), reason="returned"))
+    assert shop.mugs() == 8
+
+
+def test_archive_across_a_salvage_replays_only_what_followed_it(shop):
+    lost = shop.run(receive(1))
+    shop.run(sell(2), calls.reserve({"MUG": 1}, ttl=60))
+    shop.salvage(lose(lost))
+    shop.run(shop.archiving(shop.run(sell(1))))
+    shop.run(sell(1))
+    assert (shop.machine.due_us, shop.mugs(), shop.machine.problems()) == (None, 7, [])

@@ -1,0 +1,107 @@
+"""Differential test of each protocol, and of the data that it leaves for the later ones."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from attrs import evolve
+from support.inventory.inventory_kit import Log, outcome
+from support.inventory.reference_model_kit import LIMITS, Workload
+from support.sweeps import sweep
+
+from distinv.api.values import receipt_of, rejection_error
+from distinv.inventory.protocol.commands import Command
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.testing.reference.archiving import ARCHIVE
+from distinv.testing.reference.model import OPENING, ReferenceModel, build, plain
+from distinv.testing.reference.operations import Draw
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.shared_limits import encode_limits
+
+LIMITS_FOR_ARCHIVING = evolve(LIMITS, keys_kept_us=1_000_000)
+
+
+class CountingWorkload(Workload):
+    """Generates counts, corrections and archives for one item, so that they interact often."""
+
+    def __init__(self, random):
+        self.draw = Draw(random, skus=("C",), locations=(*["main"] * random.choice([1, 6]), "back"))
+        self.model = ReferenceModel(LIMITS_FOR_ARCHIVING)
+        stocktake = ["open_count", "record_count", "record_count", "apply_count"]
+        counts = random.choice([["set_on_hand"], stocktake, [*stocktake, "set_on_hand"]])
+        self._names = ["receive", "receive", "purchase", "transfer", *counts, *["reverse"] * 3]
+
+    def operations(self, *counts):
+        if self.draw.random.random() < 0.06:
+            return [("archive", ARCHIVE.draw(self.draw, self.model.state))]
+        return super().operations(*counts, 3)
+
+
+def compare(workload, seed, protocols):
+    work = workload(Random(seed))
+    model, number, limits = work.model, 0, work.model.state.limits
+    log = Log(limits=limits)
+    log.set_voters()
+    session = log.open()
+    for protocol in protocols:
+        model.state.protocol = protocol
+        if protocol > 1:
+            log.append(ClusterSettings(protocol, encode_limits(limits)))
+        for _ in range(40):
+            operations = work.operations(1, 1, 2) if number else OPENING
+            call = build(operations)
+            if Command(call.operations).protocol > protocol:
+                continue  # No server would append this command yet.
+            number += 1
+            log.now_us += work.draw.one(0, 0, 0, 1, 400) * 1_000_000
+            model.pass_time(log.now_us)
+            result = outcome(log.send(session, number, call))
+            is_accepted = isinstance(result, Accepted)
+            found = receipt_of(result, None) if is_accepted else rejection_error(result)
+            assert plain(found) == model.execute(operations).receipt, (seed, operations)
+        assert log.machine.problems() == [], seed
+
+
+@pytest.mark.parametrize("workload", [Workload, CountingWorkload])
+@pytest.mark.parametrize("protocols", [(1, 2, 3, 4), (4, 4, 4)], ids=["upgraded", "new"])
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
+def test_store_matches_reference_model_across_protocol_switches(first, protocols, workload):
+    for seed in range(first, first + 5):
+        compare(workload, seed, protocols)
+
+
+class OversellingWorkload(CountingWorkload):
+    """Adds sales beyond the stock, and the carts and orders that compete for its units."""
+
+    def __init__(self, random):
+        super().__init__(random)
+        self.draw = evolve(self.draw, happened_share=0.7)
+        orders = random.choice([[], ["reserve"] * 2, ["reserve", "backorder", "fulfill", "amend"]])
+        self._names += ["purchase", "purchase", *orders]
+
+
+@pytest.mark.parametrize("workload", [Workload, OversellingWorkload])
+@pytest.mark.parametrize("protocols", [(3, 7, 8, 8), (8, 8, 8)], ids=["upgraded", "new"])
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
+def test_store_matches_reference_model_with_shortfalls(first, protocols, workload):
+    for seed in range(first, first + 5):
+        compare(workload, seed, protocols)
+
+
+class CapitalizingWorkload(CountingWorkload):
+    def operations(self, *counts):
+        operations = super().operations(*counts)
+        for name, arguments in operations:
+            if name == "receive":
+                arguments["reason"] = self.draw.one(None, "returned")
+            if arguments.get("reason"):
+                spell = self.draw.one(str.lower, str.title, str.upper)
+                arguments["reason"] = spell(arguments["reason"])
+        return operations
+
+
+@pytest.mark.parametrize("first", sweep(range(0, 160, 5), default=1))
+def test_store_matches_reference_model_with_reasons_in_any_letter_case(first):
+    for seed in range(first, first + 5):
+        compare(CapitalizingWorkload, seed, (5, 6, 6))
