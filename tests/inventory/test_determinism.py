@@ -11,7 +11,7 @@ import pytest
 
 SCRIPT = """
 import hashlib, sys
-sys.path[:0] = [{here!r}, {tests!r}]
+sys.path.insert(0, {tests!r})
 from support.inventory.inventory_kit import Log
 from distinv.api import query_builders
 from distinv.api import calls
@@ -51,7 +51,7 @@ def test_results_do_not_depend_on_the_hash_seed() -> None:
     results = []
     for seed in ("0", "1", "4747"):
         result = subprocess.run(
-            [sys.executable, "-c", SCRIPT.format(here=str(here), tests=str(here.parent))],
+            [sys.executable, "-c", SCRIPT.format(tests=str(here.parent))],
             env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": root},
             capture_output=True,
             text=True,

@@ -1,8 +1,0 @@
-"""Transcripts use the harness of tests/core."""
-
-from __future__ import annotations
-
-import sys
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "core"))
