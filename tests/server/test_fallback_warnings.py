@@ -277,6 +277,30 @@ def test_built_in_plugins_cause_no_warning(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("voters", [3, 5])
+@pytest.mark.parametrize("writes_meanwhile", [0, 5])
+def test_silent_follower_returns_to_the_group(voters: int, writes_meanwhile: int) -> None:
+    cluster = PluginCluster(voters, multicast=group)
+    cluster.write(5, 200 * MS)
+    silent = cluster.followers[0]
+    cluster.partition([silent], cluster.servers)
+    for _ in range(writes_meanwhile):
+        cluster.write(pause_us=200 * MS)
+    cluster.run(SECOND)
+    cluster.blocked.clear()
+    cluster.write(15, 200 * MS)
+
+    def is_broadcast_or_for_another(source: Any, destination: Any, data: bytes) -> bool:
+        return destination != silent.address or (source, BROADCAST, data) in cluster.recorded
+
+    cluster.recorded = []
+    cluster.intercept = is_broadcast_or_for_another
+    cluster.write()
+    cluster.run(5 * MS)
+    assert silent.engine.node.log.last == cluster.leader.engine.node.log.last
+
+
+@pytest.mark.slow
 def test_group_causes_no_warning_with_a_copy_behind_a_narrow_line() -> None:
     cluster = PluginCluster(copies=1, multicast=group)
     copy = cluster.servers[-1]

@@ -40,8 +40,8 @@ class DiscoveryWatch:
         if self._fruitless > _FRUITLESS_MAX and self._warnings.allows("", now):
             self._context.log(
                 f"the discovery {label!r} leads to none of the running servers. This server "
-                "reaches them at remembered addresses, but may not find them after a restart. "
-                "Check the discovery and the network, or list the servers with --servers",
+                "reaches them at remembered addresses, but a new server or client may not find "
+                "them. Check the discovery and the network, or list the servers with --servers",
                 "warning",
             )
 
