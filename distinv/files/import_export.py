@@ -26,7 +26,7 @@ from distinv.files.reading.import_rows import kind_of
 from distinv.files.reading.opening import above_headings
 from distinv.files.reading.options import ReadingOptions, check_options
 from distinv.files.reading.table import Table
-from distinv.files.timing.unused import check_unused_times
+from distinv.files.timing.unused import check_stated_time, check_unused_times
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.rules import is_text
@@ -77,6 +77,8 @@ async def _book(
 
     The preview and all questions come first, because they need the stock before the import.
     """
+    if run.checks_stated_time:
+        await backend.run_blocking(partial(check_stated_time, table, backend.clock_us()))
     await job.details.preview(backend)
     booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
     with closing(booking):

@@ -33,6 +33,7 @@ from distinv.api.history.reading import (
 )
 from distinv.api.open_orders import read_obstacles
 from distinv.api.splitting import send_in_parts
+from distinv.api.values import receipt_of
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -387,6 +388,9 @@ class BatchImport(Import):
             else:
                 self.tally.seq = max(self.tally.seq, outcome.seq)
                 self.tally.accept({row.line for row in rest.rows}, replayed=outcome.replayed)
+                if self.kind.name == "set":
+                    superseded = receipt_of(outcome, None).superseded
+                    self.tally.superseded += [line.sku for line in superseded]
                 return
             begun = await self._begin(rest)
 

@@ -51,7 +51,7 @@ ATTEMPTS_MAX = 6
 
 @frozen(kw_only=True)
 class RunOptions:
-    """The arguments of `import_file` that are not `ReadingOptions`, and two for uploads."""
+    """The arguments of `import_file` that are not `ReadingOptions`, and those for uploads."""
 
     kind: str
     layout: Layout | str | os.PathLike[str] | None
@@ -66,6 +66,8 @@ class RunOptions:
     """The reference of the rows that state none. An import of orders ignores it."""
     needs_locations: bool = False
     """Whether a row without a location raises LocationMissing, instead of going to `main`."""
+    checks_stated_time: bool = False
+    """Whether to ask before the option `occurred_at` overrides an unused column of dates."""
 
     @property
     def has_keys(self) -> bool:

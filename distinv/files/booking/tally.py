@@ -36,6 +36,8 @@ class Tally:
         self.applied = 0
         self.replayed = 0
         """Number of lines that an earlier run has applied."""
+        self.superseded: list[str] = []
+        """The SKUs of the dated counts that changed nothing, because of a later figure."""
         self.seq = 0
         """Seq of the import's latest command."""
         self._errors: list[LineError] = []
@@ -148,7 +150,15 @@ class Tally:
         return tuple(sorted(self._errors, key=lambda error: error.line))
 
     def notes(self) -> Iterator[str]:
-        """Yield a note for each reason to ignore lines. One per line would flood a report."""
+        """Yield a note for each reason why lines had no effect. One per line would be too many."""
+        if self.superseded:
+            yield Message(
+                "the stock is unchanged for items that were counted or corrected later "
+                "({count}, such as {sku!r}); if that was a mistake, undo it and import this file "
+                "again",
+                count=len(self.superseded),
+                sku=self.superseded[0],
+            )
         for reason, count in Counter(self.ignored.values()).items():
             first = next(line for line in self.ignored if self.ignored[line] == reason)
             if count == 1:

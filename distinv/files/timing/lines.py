@@ -95,6 +95,11 @@ class LineTimes:
         """Return the time of a line, or None if it has no readable one."""
         return self._written.period_of(line, self._hours)
 
+    def all_contain(self, time_us: int) -> bool:
+        """Return whether a time is within every line's minute or, for a plain date, its day."""
+        periods = filter(None, map(self.of, range(self._written.lines_by_hour.total())))
+        return all(period.start_us <= time_us < period.end_us for period in periods)
+
     def are_recent(self, now_us: int) -> bool:
         """Return whether the times look like fresh paperwork, unlike dates of creation."""
         return now_us - self.earliest_us <= RECENT_US and self.latest_us - now_us <= DAY_US

@@ -31,7 +31,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.doubts import UNUSED_TIME, is_acknowledged
-from distinv.files.questions import asking
+from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
@@ -67,6 +67,8 @@ async def check_unused_times(
     backend: Backend, table: Table, pending_rows: Callable[[], Iterable[ImportRow]]
 ) -> None:
     """Raise AnswerNeeded, or add doubts. `pending_rows` yields the rows that are to be booked."""
+    if table.options.occurred_at is not None:
+        return
     columns = await backend.run_blocking(partial(_unanswered_columns, table))
     if columns is None:
         return
@@ -85,6 +87,35 @@ async def check_unused_times(
     elif columns:
         await _check_movements(backend, table, columns, MovementCheck(backend, undated_rows))
     await backend.run_blocking(partial(_doubt_recognized_dates, table, columns, backend.clock_us()))
+
+
+def check_stated_time(table: Table, now_us: int) -> None:
+    """Raise AnswerNeeded if a column that seems to date the lines contradicts `occurred_at`.
+
+    The last answer has no options, because a layout must not apply it to the next file.
+    """
+    if table.options.occurred_at is None or table.heading_for("occurred_at"):
+        return
+    stated_us = time_us_of(table.options.occurred_at)
+    questions = []
+    for column in _unanswered_columns(table) or ():
+        if not _dates_lines(column, now_us):
+            continue
+        written = WrittenTimes(column.cells())
+        spelling = written.spelling()
+        if any(LineTimes(written, order).all_contain(stated_us) for order in spelling.orders):
+            continue
+        text = Message(
+            "the dates in column {label!r:.60} differ from the time that you entered",
+            label=column.label,
+        )
+        *uses, _as_of_now = answers_for(
+            column.label, list(spelling.orders), has_clock=spelling.has_clock
+        )
+        override = answer(Message("book all lines at the time that you entered"))
+        questions.append(Question("time", column.label, text, (*uses, override)))
+    if questions:
+        raise asking(_as_one(questions))
 
 
 def _doubt_recognized_dates(table: Table, columns: list[TimeColumn], now_us: int) -> None:
@@ -135,7 +166,7 @@ def _unanswered_columns(table: Table) -> list[TimeColumn] | None:
     A person who has answered once must not be asked again. A column with another role is left out,
     because a SKU or an order number can look like a date.
     """
-    if table.kind == "items" or table.options.occurred_at is not None:
+    if table.kind == "items":
         return None
     if chosen_column(table) is not None:
         return None

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from math import ceil
 from pathlib import Path
 from shutil import copyfileobj
@@ -18,9 +19,7 @@ from attrs import evolve
 from distinv._util.messages import text_of
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.api.history.reading import (
-    latest_seq,
-)
+from distinv.api.history.reading import latest_seq, read_command
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.importing import RunOptions
 from distinv.files.booking.undo import undo_import
@@ -30,7 +29,8 @@ from distinv.files.reading.options import ReadingOptions
 from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.model import MAIN
+from distinv.layout import IGNORE
+from distinv.model import MAIN, datetime_of
 from distinv.web.page import queued, upload_layouts
 from distinv.web.page.language import FormError
 from distinv.web.page.spreadsheets import separator_of
@@ -46,6 +46,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     upload.questions = ()
     upload.problem = ""
     upload.earlier_location = ""
+    upload.earlier_time = None
     upload.has_blank_location = False
     kind = upload.options["kind"]
     # Lists overwrite, so a new upload of the same file is meant to take effect again. Orders are
@@ -95,7 +96,7 @@ def _follow(upload: UploadedFile, location: str) -> None:
 
 
 async def _find_earlier_booking(visit: Visit, upload: UploadedFile, report: ImportReport) -> None:
-    """Look up the keys with which every import begins, and note where they have booked."""
+    """Look up the keys with which every import begins, and note where and when they have booked."""
     locations: set[str] = set()
     for number in 0, 1:
         query = query_builders.resolve(f"{report.import_id}:{number}")
@@ -104,8 +105,21 @@ async def _find_earlier_booking(visit: Visit, upload: UploadedFile, report: Impo
             upload.was_booked_before = True
         if isinstance(outcome, Accepted):
             locations.update(level.location for level in outcome.levels)
+            upload.earlier_time = await _typed_time_of(visit, outcome.seq, report)
     if len(locations) == 1 and locations.isdisjoint(report.totals):
         upload.earlier_location = locations.pop()
+
+
+async def _typed_time_of(visit: Visit, seq: int, report: ImportReport) -> datetime | None:
+    """Return the one time of a batch's lines, unless it may have come from the file."""
+    assert report.layout is not None
+    if "occurred_at" in report.columns.values() or set(report.layout.times.values()) - {IGNORE}:
+        return None
+    command = await read_command(backend_of(visit.client), seq)
+    if command is None:
+        return None
+    times_us = {effect.about.occurred_at_us or 0 for effect in command.effects} - {0}
+    return datetime_of(times_us.pop()) if len(times_us) == 1 else None
 
 
 async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
@@ -127,6 +141,8 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
         # An earlier upload of this file has the same id, and Undo must not reach its commands.
         upload.booked_after = await latest_seq(backend)
+    if upload.was_booked_before and upload.occurred_at is None:
+        upload.occurred_at = upload.earlier_time
     upload.state = "begun"
     try:
         report = await _import(visit, upload, dry_run=False)
@@ -218,6 +234,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
             reference=upload.reference if upload.takes_reference else "",
             # Without any column of locations, the preview asks anyway, beside its other questions.
             needs_locations=dry_run and upload.asks_location and not upload.lacks_location,
+            checks_stated_time=dry_run and not upload.has_answered_time,
         )
         report = await import_file(backend_of(visit.client), path, ReadingOptions(**options), run)
         upload.review.show_roles_of(report.layout)

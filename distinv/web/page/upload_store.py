@@ -90,6 +90,8 @@ class UploadedFile:
         """Whether the layout has `location` for this upload only."""
         self.earlier_location = ""
         """The location of an earlier booking of this file, if the preview shows another."""
+        self.earlier_time: datetime | None = None
+        """The time that was typed for an earlier booking of this file."""
         self.follows_earlier_booking = False
         """Whether the location of an earlier booking has replaced the chosen one."""
         self.answered: list[tuple[Question, Answer]] = []
@@ -100,6 +102,10 @@ class UploadedFile:
         if self.occurred_at is None or arguments["kind"] == "items":
             return arguments
         return arguments | {"occurred_at": self.occurred_at}
+
+    @property
+    def has_answered_time(self) -> bool:
+        return any(question.kind == "time" for question, _answer in self.answered)
 
     @property
     def takes_reference(self) -> bool:

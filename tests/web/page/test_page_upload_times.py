@@ -1,0 +1,123 @@
+"""An upload's typed time, beside the file's own dates, an earlier booking or a later count."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.tab import Tab
+
+from distinv.errors import OutcomeUnknown
+from distinv.files.booking import batches
+from distinv.testing import MemoryCluster, jumping_clock
+
+pytestmark = pytest.mark.anyio
+
+NOW = datetime.now().astimezone()
+QUESTION = "differ from the time that you entered"
+
+
+def ago(hours):
+    return NOW - timedelta(hours=hours)
+
+
+def typed(hours):
+    return ago(hours).isoformat(timespec="minutes")
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    """A shop that counted 30 mugs two days ago."""
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        await client.put_item("MUG")
+        await client.set_on_hand("MUG", 30, reason="count", force=True, occurred_at=ago(48))
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+async def preview(tab, file, kind, time=""):
+    await tab.open("/ui/files")
+    return await tab.form("upload").submit(tab, file, kind=kind, arrived_at=time)
+
+
+async def mugs(client):
+    return (await client.level("MUG")).on_hand
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "shelf"), [("orders", 27), ("receive", 33)])
+async def test_typed_time_asks_before_it_replaces_the_files_dates(client, tab, kind, shelf):
+    file = f"order,sku,quantity,Date\nA,MUG,2,{typed(100)}\nB,MUG,3,{typed(10)}\n"
+    assert QUESTION in await preview(tab, file, kind, typed(5))
+    await tab.form("answer").submit(tab, **tab.choice("at these times"))
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == shelf
+
+
+@pytest.mark.slow
+async def test_choice_of_the_typed_time_holds_for_one_file(client, tab):
+    for quantity in 2, 3:
+        file = f"sku,quantity,Date\nMUG,{quantity},{ago(100).date()}\n"
+        assert QUESTION in await preview(tab, file, "receive", typed(5))
+        await tab.form("answer").submit(tab, **tab.choice("that you entered"))
+        await tab.form("book").submit(tab)
+    assert await mugs(client) == 35
+
+
+@pytest.mark.slow
+async def test_typed_time_on_the_files_day_needs_no_question(client, tab):
+    await preview(tab, f"sku,quantity,Date\nMUG,2,{ago(5).date()}\n", "receive", typed(5))
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == 32
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("button", "shelf"), [({}, 30), ({"as_new": "yes"}, 37)])
+async def test_only_completing_an_upload_takes_its_earlier_time(
+    client, tab, monkeypatch, button, shelf
+):
+    begin = batches.BatchImport._begin
+
+    async def fail_second_batch(job, batch, no_op=None):
+        if batch.number == 2:
+            raise OutcomeUnknown("No response.")
+        return await begin(job, batch, no_op)
+
+    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    file = "sku,quantity\nMUG,1\nMUG,2\nMUG,4\n"
+    await preview(tab, file, "receive", typed(50))
+    with monkeypatch.context() as patch:
+        patch.setattr(batches.BatchImport, "_begin", fail_second_batch)
+        assert "interrupted" in await tab.form("book").submit(tab)
+    with_other_time = await preview(tab, file, "receive", typed(5))
+    without_time = await preview(tab, file, "receive")
+    assert "Booked:" in await tab.form("book").submit(tab, **button)
+    assert await mugs(client) == shelf
+    assert "keep their time" in with_other_time
+    assert "uses its time" in without_time
+
+
+async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
+    await client.purchase({"MUG": 5}, occurred_at=ago(4))
+    file = "sku,on_hand\nMUG,22\n"
+    await preview(tab, file, "set")
+    await tab.form("book").submit(tab)
+    undo_undated = tab.form("undo")
+    await preview(tab, file, "set", typed(10))
+    assert "The stock is unchanged" in await tab.form("book").submit(tab)
+    assert await mugs(client) == 22
+    await undo_undated.submit(tab)
+    await preview(tab, file, "set", typed(10))
+    assert "The stock is unchanged" not in await tab.form("book").submit(tab)
+    assert await mugs(client) == 17
