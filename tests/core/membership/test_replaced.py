@@ -145,7 +145,7 @@ def two_voters_with_one_name(monkeypatch: pytest.MonkeyPatch, learners: int = 1)
     founded = voter_set(range(1, 6))
     voters = tuple(Voter(4, "s5") if each.node == 4 else each for each in founded.voters)
     renamed = VoterSet("shop", founded.cluster_id, voters)
-    monkeypatch.setattr("core_builders.voter_set", lambda ids: renamed)
+    monkeypatch.setattr("support.core.core_builders.voter_set", lambda ids: renamed)
     timing = evolve(SLOW_TO_EVICT, link_idle_us=3_000 * MS, promote_after_us=0)
     cluster = CoreCluster(5, learners=learners, timing=timing)
     cluster[4].node.server_name = "s5"
