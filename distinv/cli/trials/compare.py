@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from distinv.cli.output import print_json, print_table, say
+from distinv.cli.output import print_json, print_table, say, say_aside
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def run_comparison(options: argparse.Namespace) -> int:
         if value is not None and value is not False:
             raise ConfigError(f"--compare cannot be combined with --{name.replace('_', '-')}")
     if sys.stderr.isatty():
-        print("simulating the failovers; this can take a few minutes", file=sys.stderr)
+        say_aside("simulating the failovers; this can take a few minutes")
     comparison = compare(
         options.compare.split(","),
         SIZES if options.sizes is None else options.sizes,
